@@ -1,4 +1,4 @@
-"""Incidents whose cause people have established, kept to judge them again when rules, model or parameters change."""
+"""Regression cases: incidents with a known cause, ranked again when the rules, model or parameters change."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ CASE = "case.json"
 SCENARIO = "scenario.yaml"
 FORMAT = "meshlab-case-1"
 NOTHING = "nothing"
-"""In the place of a fault's kind: it was a false alarm."""
+"""The fault kind that marks a false alarm."""
 
 
 @dataclass(frozen=True)
 class Truth:
-    """One fault that was established: its kind in the vocabulary, and what it was on."""
+    """A confirmed fault: its catalogue id and the components that it affected."""
 
     kind: str
     components: tuple[str, ...] = ()
@@ -49,9 +49,10 @@ class Truth:
 
 @dataclass(frozen=True)
 class Judged:
-    """Where the truth stands in a ranking, from 1 on; None where it is in no entry. `first` is what stands first.
+    """The position of the known cause in a ranking.
 
-    An entry holds the truth also where that is among the causes that cannot be told from it.
+    `rank` starts at 1, and is None if no entry matches. An entry also matches if it is indistinguishable from
+    the known cause. `first` is the name of the top entry.
     """
 
     rank: int | None
@@ -64,84 +65,84 @@ class Judged:
 
 
 def truth_of(text: str) -> Truth:
-    """Reads ``machine-lost=master-1``, ``mesh-pair-down=master-1+worker-2`` or ``nothing``.
+    """Parse ``machine-lost=master-1``, ``mesh-pair-down=master-1+worker-2`` or ``nothing``.
 
     Raises
     ------
     InputError
-        The vocabulary has no such fault.
+        The fault is not in the catalogue.
     """
-    kind, _, on = text.partition("=")
+    kind, _, components = text.partition("=")
     if kind != NOTHING and kind not in FAULTS:
-        near = near_names(kind, [*FAULTS, NOTHING])
-        hint = f"did you mean {near[0]!r}?" if near else "docs/faults.md lists the faults"
+        suggestions = near_names(kind, [*FAULTS, NOTHING])
+        hint = f"did you mean {suggestions[0]!r}?" if suggestions else "docs/faults.md lists the faults"
         raise InputError.single("--cause", f"there is no fault {kind[:60]!r}", hint)
-    return Truth(kind, tuple(filter(None, on.split("+"))))
+    return Truth(kind, tuple(filter(None, components.split("+"))))
 
 
 def keep(folder: Path, truths: Sequence[Truth]) -> tuple[Judged, Path | None]:
-    """Notes in an incident's folder what its cause was, and where that stands in the ranking now.
+    """Save the known causes and their current rank in an incident folder.
 
-    Gives that, and the scenario that it has written where the simulator plays the cause.
+    Return the rank and the path of the scenario file, which is written only if the cause can be simulated.
 
     Raises
     ------
     InputError
-        It is no incident's folder, or nothing of the incident has one of the names.
+        The folder is not an incident, or a cause names an unknown component.
     """
     incident = read_incident(folder)
-    known = {part.name for part in incident.topology} | {row.component for row in incident.rows}
-    known |= {name for one in incident.findings for name in one.component.split("--")}
-    for name in (name for truth in truths for name in truth.components if name not in known):
+    component_names = {part.name for part in incident.topology} | {row.component for row in incident.rows}
+    component_names |= {name for finding in incident.findings for name in finding.component.split("--")}
+    for name in (name for cause in truths for name in cause.components if name not in component_names):
         hint = next(
-            (f"did you mean {near!r}?" for near in near_names(name, known)),
+            (f"did you mean {suggestion!r}?" for suggestion in near_names(name, component_names)),
             "`meshlab triage` lists the components",
         )
         raise InputError.single("--cause", f"this incident has no component called {name[:60]!r}", hint)
-    judged, scenario = _judged(incident, truths)
-    _write(folder, truths, judged)
+    result, scenario = _judged(incident, truths)
+    _write(folder, truths, result)
     (folder / SCENARIO).unlink(missing_ok=True)
     if scenario is not None and scenario.faults:
         (folder / SCENARIO).write_text(dump_scenario(scenario), encoding="utf-8")
-        return judged, folder / SCENARIO
-    return judged, None
+        return result, folder / SCENARIO
+    return result, None
 
 
 def note(folder: Path, truths: Sequence[Truth]) -> None:
-    """Notes an incident's cause without a look at the ranking, which `recheck` takes."""
+    """Save the known causes of an incident, leaving the ranking to `recheck`."""
     _write(folder, truths, Judged(None, 0.0, "", 0.0))
 
 
 def cases_in(paths: Iterable[Path]) -> list[Path]:
-    """Gives the incidents that were kept in some folders, or below them."""
-    found = (
+    """Return the folders of all saved cases in or below `paths`."""
+    case_files = (
         file for path in paths for file in path.rglob(CASE) if SOURCES not in file.relative_to(path).parts
     )
-    return sorted({file.parent for file in found if (file.parent / "incident.json").exists()})
+    return sorted({file.parent for file in case_files if (file.parent / "incident.json").exists()})
 
 
 def recheck(folder: Path, *, accept: bool = False) -> tuple[tuple[Truth, ...], Judged, Judged]:
-    """Reads a kept incident's evidence anew and judges it; gives its causes, the old and the new standing.
+    """Analyse a saved case again, and return its known causes, its saved result and its new result.
 
-    Its folder stays as it is, unless the new standing is to be noted (`accept`).
+    The folder is modified only with `accept`, which saves the new result.
 
     Raises
     ------
     InputError
-        The folder, or what was noted in it, cannot be read.
+        The folder or its case file cannot be read.
     """
-    truths, before = noted(folder)
-    old = Incident.load(folder)
+    causes, before = noted(folder)
+    stored = Incident.load(folder)
     with TemporaryDirectory(prefix="meshlab-") as scratch:
-        again = gather(
-            [folder if "read" in old.about else folder / SOURCES],
+        analysis = gather(
+            [folder if "read" in stored.about else folder / SOURCES],
             Path(scratch) / "incident",
-            **stored_options(old),
+            **stored_options(stored),
         )
-        now = _judged(again.incident, truths, old.about.get("profile"))[0]
+        after = _judged(analysis.incident, causes, stored.about.get("profile"))[0]
     if accept:
-        _write(folder, truths, now)
-    return truths, before, now
+        _write(folder, causes, after)
+    return causes, before, after
 
 
 def _judged(
@@ -150,81 +151,96 @@ def _judged(
     scenarios: dict[str, Scenario] = {}
     if incident.watched is None:
         assert incident.folder is not None
-        told = (gathered_in(incident.folder) or {})["ranking"]
+        ranking = (gathered_in(incident.folder) or {})["ranking"]
     else:
         embedded = (profile or incident.about.get("profile")) == "embedded"
-        found = explained(incident, parameters=Parameters.embedded() if embedded else None)
-        told = document(found, incident.timeline, incident.topology)
-        scenarios = {(one.behind or one).name: one.scenario for one in reversed(found.causes)}
-    entries = entries_of(told)
-    place = next((n for n, one in enumerate(entries) if holds(one, truths, incident.topology)), None)
-    first = entries[0]["name"], entries[0]["probability"]
-    if place is None:
-        return Judged(None, 0.0, *first), None
+        explanation = explained(incident, parameters=Parameters.embedded() if embedded else None)
+        ranking = document(explanation, incident.timeline, incident.topology)
+        scenarios = {(cause.behind or cause).name: cause.scenario for cause in reversed(explanation.causes)}
+    entries = entries_of(ranking)
+    matching = (position for position, entry in enumerate(entries) if holds(entry, truths, incident.topology))
+    index = next(matching, None)
+    top = entries[0]["name"], entries[0]["probability"]
+    if index is None:
+        return Judged(None, 0.0, *top), None
     if incident.watched is None:
-        return Judged(place + 1, entries[place]["probability"], *first), _of_lines(incident, entries[place])
-    scenario = scenarios.get(entries[place]["name"])
-    for one in _played(truths[0], incident.topology) if scenario and len(scenario.faults) == 1 else ():
-        if scenario and one.name in entries[place]["alike"]:  # the entry goes by the name of another
+        return Judged(index + 1, entries[index]["probability"], *top), _of_lines(incident, entries[index])
+    scenario = scenarios.get(entries[index]["name"])
+    for candidate in _played(truths[0], incident.topology) if scenario and len(scenario.faults) == 1 else ():
+        if (
+            scenario and candidate.name in entries[index]["alike"]
+        ):  # the entry is named after another candidate
             (fault,) = scenario.faults
-            scenario = one.scenario(fault.at, fault.lasts or math.inf, scenario.horizon, scenario.initial)
-    return Judged(place + 1, entries[place]["probability"], *first), scenario
+            scenario = candidate.scenario(
+                fault.at, fault.lasts or math.inf, scenario.horizon, scenario.initial
+            )
+    return Judged(index + 1, entries[index]["probability"], *top), scenario
 
 
 def _of_lines(incident: Incident, entry: Mapping[str, Any]) -> Scenario | None:
-    """Gives the scenario of a cause that lines name, where they and a design say enough for one."""
-    fact = fact_of(incident, entry) if "chain" in entry else None
+    """Return the scenario of a cause found in logs, or None if the logs and the spec do not determine one."""
+    finding = fact_of(incident, entry) if "chain" in entry else None
     try:
-        return staged(incident, fact).scenario if fact else None
+        return staged(incident, finding).scenario if finding else None
     except NotPlayedError:
         return None
 
 
 def _played(truth: Truth, topology: Topology) -> list[Candidate]:
-    """Gives the candidates that are a true cause; all of its kind, where it is not said on what it was."""
-    known = (one for one in candidates(topology) if one.fault and word_of(one, topology) == truth.kind)
-    return [one for one in known if not truth.components or {*truth.components} == {*one.components}]
+    """Return the candidates that match a known cause. A cause without components matches all of its kind."""
+    same_kind = (
+        candidate
+        for candidate in candidates(topology)
+        if candidate.fault and word_of(candidate, topology) == truth.kind
+    )
+    return [
+        candidate
+        for candidate in same_kind
+        if not truth.components or {*truth.components} == {*candidate.components}
+    ]
 
 
 def entries_of(told: Mapping[str, Any]) -> list[Mapping[str, Any]]:
-    """Gives the causes of a ranking's JSON with "nothing failed" and "unknown cause", the likeliest first."""
+    """Return the causes of a JSON ranking plus "nothing failed" and "unknown cause", most probable first."""
     entries = [
         *told["causes"],
         {"name": "nothing failed", "kind": NOTHING, "components": [], "probability": told["nothing_failed"]},
         {"name": "unknown cause", "kind": "", "components": [], "probability": told["none_of_these"]},
     ]
-    return sorted(entries, key=lambda one: -one["probability"])
+    return sorted(entries, key=lambda entry: -entry["probability"])
 
 
 def holds(entry: Mapping[str, Any], truths: Sequence[Truth], topology: Topology) -> bool:
-    """Says whether an entry of a ranking names these faults and no more, or cannot be told from one that does."""
+    """Return whether a ranking entry names exactly these causes, or is indistinguishable from one that does."""
     roots = [link for link in entry.get("chain", ()) if link["caused_by"] is None]
     kinds = entry.get("kinds", [entry["kind"]])
-    parts = set(entry["components"])
+    components = set(entry["components"])
     if len(roots) <= len(truths) and all(
-        one.kind in kinds and parts.issuperset(one.components) for one in truths
+        cause.kind in kinds and components.issuperset(cause.components) for cause in truths
     ):
         return True
-    names = ([one.name for one in _played(truth, topology)] for truth in truths)
-    called = {" and ".join(order) for some in product(*names) for order in permutations(some)}
-    return not called.isdisjoint(entry.get("alike", ()))
+    names = ([candidate.name for candidate in _played(cause, topology)] for cause in truths)
+    accepted_names = {
+        " and ".join(order) for combination in product(*names) for order in permutations(combination)
+    }
+    return not accepted_names.isdisjoint(entry.get("alike", ()))
 
 
 def _write(folder: Path, truths: Sequence[Truth], judged: Judged) -> None:
-    said = {"format": FORMAT, "causes": list(map(str, truths)), **asdict(judged)}
-    (folder / CASE).write_text(json.dumps(said, indent=2), encoding="utf-8")
+    case = {"format": FORMAT, "causes": list(map(str, truths)), **asdict(judged)}
+    (folder / CASE).write_text(json.dumps(case, indent=2), encoding="utf-8")
 
 
 def noted(folder: Path) -> tuple[tuple[Truth, ...], Judged]:
-    """Gives the causes that were noted of an incident, and where they stood then; raises `InputError` without any."""
-    again = "save it again: meshlab incident keep"
-    said = read_json(folder / CASE, again)
-    check_document("case", said, folder / CASE)
+    """Return the saved causes and result of a case. Raise `InputError` if the case file is missing or invalid."""
+    hint = "save it again: meshlab incident keep"
+    case = read_json(folder / CASE, hint)
+    check_document("case", case, folder / CASE)
     try:
-        rank = None if said["rank"] is None else int(said["rank"])
-        judged = Judged(
-            rank, float(said["probability"]), str(said["first"]), float(said["first_probability"])
+        rank = None if case["rank"] is None else int(case["rank"])
+        result = Judged(
+            rank, float(case["probability"]), str(case["first"]), float(case["first_probability"])
         )
-        return tuple(truth_of(str(one)) for one in said["causes"]), judged
+        return tuple(truth_of(str(cause)) for cause in case["causes"]), result
     except (KeyError, TypeError, ValueError) as error:
-        raise InputError.single(folder / CASE, f"is not a valid saved case: {error!r}", again) from None
+        raise InputError.single(folder / CASE, f"is not a valid saved case: {error!r}", hint) from None

@@ -23,7 +23,7 @@ from meshlab.incident.store.events import rfc3339
 from meshlab.incident.store.rows import ALWAYS
 
 PER_LOG = 3
-"""Unusual errors listed per log before any other log has to give way."""
+"""Errors of one log beyond this number are listed after those of all other logs."""
 MAX_ANOMALIES = 10
 MAX_CHANGES = 5
 MAX_LINES = 6
@@ -45,39 +45,41 @@ def diagnose(
     read_lines
         Returns the original text of each ``file:line``.
     within
-        The period that `found` was limited to, in Unix seconds.
+        The period that `findings` was limited to, in Unix seconds.
     """
     bursts = uncited(found, baseline, within)
     classified = signals(found, bursts, evidence, capture, baseline, within[1])
-    split = episodes(classified, evidence)
-    rankings = [rank_episode(one, evidence) for one in split]
+    all_episodes = episodes(classified, evidence)
+    rankings = [rank_episode(episode, evidence) for episode in all_episodes]
 
     writer = _Writer(found, evidence, capture, baseline, bursts)
-    related = {signal for one in split for signal in one.context}
+    related = {signal for episode in all_episodes for signal in episode.context}
     passing = capture.passing and not capture.scope.gaps
-    errors = not passing and any(one.template.level != "warning" for one in bursts)
-    nothing = nothing_failed(found, complaints=errors, healthy=passing)
-    active = (
-        one
-        for one in bursts
-        if one.template.level != "warning" and capture.at - one.last <= 3 * GAP_S
-        if one.unusual or one.count * GAP_S > one.last - one.start
+    has_errors = not passing and any(burst.template.level != "warning" for burst in bursts)
+    no_fault_probability = nothing_failed(found, complaints=has_errors, healthy=passing)
+    active_errors = (
+        burst
+        for burst in bursts
+        if burst.template.level != "warning" and capture.at - burst.last <= 3 * GAP_S
+        if burst.unusual or burst.count * GAP_S > burst.last - burst.start
     )
     document = {
-        "ongoing": _ongoing(split, classified, capture, within[1]),
+        "ongoing": _ongoing(all_episodes, classified, capture, within[1]),
         "capture": capture.to_dict(),
-        "episodes": [writer.episode(*pair) for pair in zip(split, rankings, strict=True)],
+        "episodes": [writer.episode(*pair) for pair in zip(all_episodes, rankings, strict=True)],
         "background": [
-            {"finding": writer.numbers[id(one.finding)], "reason": one.background}
-            for one in classified
-            if one.finding and one.background and one not in related
+            {"finding": writer.numbers[id(signal.finding)], "reason": signal.background}
+            for signal in classified
+            if signal.finding and signal.background and signal not in related
         ],
-        "active_errors": [writer.error(one, one.reason) for one in _varied(active, MAX_ANOMALIES)],
-        "other_errors": [writer.error(one, "background") for one in _varied(bursts, MAX_ERRORS)],
+        "active_errors": [
+            writer.error(burst, burst.reason) for burst in _varied(active_errors, MAX_ANOMALIES)
+        ],
+        "other_errors": [writer.error(burst, "background") for burst in _varied(bursts, MAX_ERRORS)],
         "ranking": {
             **{key: [] for key in ("causes", "decide_by", "advice")},
-            "none_of_these": 1 - nothing,
-            "nothing_failed": nothing,
+            "none_of_these": 1 - no_fault_probability,
+            "nothing_failed": no_fault_probability,
             "quiet": True,
         },
     }
@@ -88,7 +90,8 @@ def diagnose(
 def _ongoing(
     split: Sequence[Episode], classified: Sequence[Signal], capture: Capture, until: float
 ) -> bool | None:
-    states = {one.status.resolved for one in split}
+    """Return whether the incident is ongoing, or None if the evidence does not show it."""
+    states = {episode.status.resolved for episode in split}
     if capture.failing or False in states:
         return True
     if None in states or capture.scope.gaps:
@@ -99,17 +102,18 @@ def _ongoing(
 
 
 def _varied(bursts: Iterable[Burst], limit: int) -> list[Burst]:
-    """Return the first burst of each template, moving those beyond `PER_LOG` of one log to the end."""
-    first: dict[object, Burst] = {}
-    for one in bursts:
-        first.setdefault(one.template.id, one)
+    """Return the first burst of each template, moving those beyond `MAX_ERRORS_PER_LOG` to the end."""
+    first_by_template: dict[object, Burst] = {}
+    for burst in bursts:
+        first_by_template.setdefault(burst.template.id, burst)
     counts: Counter[tuple[str, str]] = Counter()
 
-    def crowded(one: Burst) -> bool:
-        counts[log := (one.template.file, one.template.program)] += 1
+    def exceeds_log_limit(one: Burst) -> bool:
+        log = (one.template.file, one.template.program)
+        counts[log] += 1
         return counts[log] > PER_LOG
 
-    return sorted(first.values(), key=crowded)[:limit]
+    return sorted(first_by_template.values(), key=exceeds_log_limit)[:limit]
 
 
 class _Writer:
@@ -123,36 +127,40 @@ class _Writer:
         baseline: Baseline,
         bursts: Sequence[Burst],
     ) -> None:
-        self.numbers = {id(one): number for number, one in enumerate(found)}
+        self.numbers = {id(finding): number for number, finding in enumerate(found)}
         self._evidence = evidence
         self._capture = capture
         self._baseline = baseline
-        self._bursts = [one for one in bursts if one.reason != "background"]
-        events = ((midpoint(one.start), n) for n, one in enumerate(found) if not one.state and not one.fault)
+        self._bursts = [burst for burst in bursts if burst.reason != "background"]
+        events = (
+            (midpoint(finding.start), index)
+            for index, finding in enumerate(found)
+            if not finding.state and not finding.fault
+        )
         self._events = sorted(event for event in events if math.isfinite(event[0]))
         self._found = found
         self._texts = {row.evidence: row.text for row in reversed(evidence.rows)}
         self._quotes: list[tuple[Json, str, str]] = []
 
     def quote(self, read_lines: Callable[[Iterable[str]], Mapping[str, str]]) -> None:
-        lines = read_lines(sorted({place for _, _, place in self._quotes}))
-        for target, key, place in self._quotes:
-            target[key] = lines.get(place) or target["text"]
+        lines = read_lines(sorted({location for _, _, location in self._quotes}))
+        for target, key, location in self._quotes:
+            target[key] = lines.get(location) or target["text"]
             target["text"] = target["text"] or target[key]
 
     def episode(self, episode: Episode, ranking: EpisodeRanking) -> Json:
         status = episode.status
         hypotheses = ranking.hypotheses
         end = self._capture.at if status.confirmed and math.isfinite(episode.start) else episode.last
-        causes = [self._cause(one, hypotheses) for one in hypotheses]
-        members = [one for one in (*episode.signals, *episode.context) if one.finding]
-        numbers = {self.numbers[id(one.finding)] for one in members}
-        numbers |= {number for _, number in self._between(episode.start - 1, end + 1)}
-        before = self._between(episode.start - 6 * GAP_S, episode.start + RETRY_S)
+        causes = [self._cause(hypothesis, hypotheses) for hypothesis in hypotheses]
+        members = [signal for signal in (*episode.signals, *episode.context) if signal.finding]
+        indexes = {self.numbers[id(signal.finding)] for signal in members}
+        indexes |= {index for _, index in self._between(episode.start - 1, end + 1)}
+        preceding = self._between(episode.start - 6 * GAP_S, episode.start + RETRY_S)
         changes = [
-            {"at": rfc3339(time), "component": LANE, "text": one.text, "proof": list(one.proof)}
-            for time, number in sorted(before, key=lambda event: -event[0])
-            if (one := self._found[number]).component == LANE
+            {"at": rfc3339(time), "component": LANE, "text": change.text, "proof": list(change.proof)}
+            for time, index in sorted(preceding, key=lambda event: -event[0])
+            if (change := self._found[index]).component == LANE
         ]
         spans = self._baseline.spans
         return {
@@ -160,21 +168,23 @@ class _Writer:
             "to": rfc3339(max(end, episode.last)),
             "resolved": status.resolved,
             "resolution": status.resolution,
-            "title": causes[0]["name"] if causes else self._found[min(numbers)].text,
+            "title": causes[0]["name"] if causes else self._found[min(indexes)].text,
             "severity": round(episode.severity, 2),
             "notable": episode.severity >= NOTABLE or status.confirmed,
             "components": sorted(
-                {name for one in episode.signals for name in one.component.split("--") if name}
+                {name for signal in episode.signals for name in signal.component.split("--") if name}
             ),
-            "truncated": sorted({one.file for one in members if one.truncated and spans[one.file].wrapped}),
+            "truncated": sorted(
+                {signal.file for signal in members if signal.truncated and spans[signal.file].wrapped}
+            ),
             "causes": causes,
             "none_of_these": ranking.none_of_these,
             "nothing_failed": ranking.nothing_failed,
             **self._advice(hypotheses),
             "quiet": not members,
-            "findings": sorted(numbers),
+            "findings": sorted(indexes),
             "changes": changes[:MAX_CHANGES],
-            "anomalies": [self.error(one, one.reason) for one in self._anomalies(episode, end)],
+            "anomalies": [self.error(burst, burst.reason) for burst in self._anomalies(episode, end)],
         }
 
     def _between(self, start: float, end: float) -> list[tuple[float, int]]:
@@ -184,20 +194,20 @@ class _Writer:
 
     def _anomalies(self, episode: Episode, end: float) -> list[Burst]:
         """Return the episode's unclassified errors, then the other unusual messages of its period."""
-        own = sorted((one for one in episode.signals if one.burst), key=lambda one: -suspicion(one, episode))
+        unclassified = sorted(
+            (signal for signal in episode.signals if signal.burst),
+            key=lambda signal: -suspicion(signal, episode),
+        )
         since = episode.start - GAP_S / 2
-        components = {one.component for one in episode.signals}
-        others = [
-            one
-            for one in self._bursts
-            if one.start <= end
-            if (
-                (since <= one.start and (one.start <= episode.last + GAP_S or end - one.last < GAP_S))
-                if one.unusual
-                else since <= one.last and one.template.component in components
-            )
-        ]
-        return _varied([*(one.burst for one in own if one.burst), *others], MAX_ANOMALIES)
+        components = {signal.component for signal in episode.signals}
+
+        def is_related(burst: Burst) -> bool:
+            if not burst.unusual:
+                return since <= burst.last and burst.template.component in components
+            return since <= burst.start and (burst.start <= episode.last + GAP_S or end - burst.last < GAP_S)
+
+        others = [burst for burst in self._bursts if burst.start <= end and is_related(burst)]
+        return _varied([*(signal.burst for signal in unclassified if signal.burst), *others], MAX_ANOMALIES)
 
     def _advice(self, hypotheses: Sequence[Hypothesis]) -> Json:
         best = hypotheses[0] if hypotheses else None
@@ -215,17 +225,20 @@ class _Writer:
 
     def _cause(self, cause: Hypothesis, ranked: Sequence[Hypothesis]) -> Json:
         lead = cause.lead
-        own = [one.finding for one in cause.signals if one.finding]
-        effects = [one.finding for one in cause.explains if one.finding]
-        kind = own[0].kind if own else "unknown"
-        components = list(dict.fromkeys(name for one in cause.signals for name in one.component.split("--")))
-        places = (
-            [lead.burst.place] if lead.burst else [place for one in (*own, *effects) for place in one.proof]
+        findings = [signal.finding for signal in cause.signals if signal.finding]
+        effects = [signal.finding for signal in cause.explains if signal.finding]
+        kind = findings[0].kind if findings else "unknown"
+        components = list(
+            dict.fromkeys(name for signal in cause.signals for name in signal.component.split("--"))
         )
-        chain = dict.fromkeys((one.kind, one.component) for one in effects)
-        pods = [str(one.details["pod"]) for one in own if one.details.get("pod")]
+        if lead.burst:
+            locations = [lead.burst.place]
+        else:
+            locations = [location for finding in (*findings, *effects) for location in finding.proof]
+        chain = dict.fromkeys((finding.kind, finding.component) for finding in effects)
+        pods = [str(finding.details["pod"]) for finding in findings if finding.details.get("pod")]
         if lead.fault and lead.fault.subject == "vault":
-            pods += [pod(self._evidence, one.component) for one in own]
+            pods += [pod(self._evidence, finding.component) for finding in findings]
         return {
             "kind": kind,
             "fault": lead.fault.id if lead.fault else kind,
@@ -235,18 +248,21 @@ class _Writer:
             "probability": cause.probability,
             "confidence": cause.confidence,
             "confidence_evidence": list(cause.confidence_evidence),
-            "resolved": all(one.resolved for one in cause.signals),
-            "at": rfc3339(min((one.start for one in cause.signals if one.dated), default=math.nan)),
-            "text": lead.burst.template.example if lead.burst else own[0].text,
-            "quote": self._line(places[0], "text") if places else None,
-            "findings": [self.numbers[id(one)] for one in own],
+            "resolved": all(signal.resolved for signal in cause.signals),
+            "at": rfc3339(min((signal.start for signal in cause.signals if signal.dated), default=math.nan)),
+            "text": lead.burst.template.example if lead.burst else findings[0].text,
+            "quote": self._line(locations[0], "text") if locations else None,
+            "findings": [self.numbers[id(finding)] for finding in findings],
             "chain": [
                 {"kind": kind, "components": components, "caused_by": None},
-                *({"kind": effect, "components": on.split("--"), "caused_by": kind} for effect, on in chain),
+                *(
+                    {"kind": effect, "components": affected.split("--"), "caused_by": kind}
+                    for effect, affected in chain
+                ),
             ],
-            "for": self._lines(places),
+            "for": self._lines(locations),
             "against": self._lines(
-                one.finding.proof[0] for one in cause.leaves if one.finding and one.finding.proof
+                signal.finding.proof[0] for signal in cause.leaves if signal.finding and signal.finding.proof
             ),
             "alike": [
                 _name(other)
@@ -259,11 +275,12 @@ class _Writer:
         """Return a few lines, preferring different messages to repeats of one."""
         unique = list(dict.fromkeys(places))[: 10 * MAX_LINES]
         first: dict[object, str] = {}
-        for place in unique:
-            template, _ = self._baseline.locate(place)
-            first.setdefault(template.id if template else place, place)
+        for location in unique:
+            template, _ = self._baseline.locate(location)
+            first.setdefault(template.id if template else location, location)
         return [
-            self._line(place, "raw") for place in list(dict.fromkeys((*first.values(), *unique)))[:MAX_LINES]
+            self._line(location, "raw")
+            for location in list(dict.fromkeys((*first.values(), *unique)))[:MAX_LINES]
         ]
 
     def _line(self, place: str, key: str) -> Json:
@@ -293,6 +310,6 @@ def _name(cause: Hypothesis) -> str:
     if lead.fault is None:
         source = " on ".join(dict.fromkeys(filter(None, (lead.program, lead.component)))) or lead.file
         return f"unclassified errors from {source}"
-    others = len({one.component for one in cause.signals}) - 1
+    others = len({signal.component for signal in cause.signals}) - 1
     program = lead.finding.details.get("program", "") if lead.finding else ""
     return lead.fault.describe(lead.component, program) + (f" (and {others} more)" if others else "")

@@ -25,7 +25,7 @@ def open_incident(
     at: float | None = None,
     **options: Any,
 ) -> tuple[Incident, dict[str, Any]]:
-    """Return an incident and the summary of its evidence (`Gathered.to_dict`), writing only to `folder`.
+    """Return an incident and the summary of its evidence (`PipelineResult.to_dict`), writing only to `folder`.
 
     Parameters
     ----------
@@ -34,7 +34,7 @@ def open_incident(
     at
         Select the episode at this time, in Unix seconds.
     **options
-        Arguments of `gather`. They override those that an incident folder was created with.
+        Arguments of `analyse_files`. They override those that an incident folder was created with.
     """
     first = paths[0]
     name = paths[0].resolve().name
@@ -49,18 +49,18 @@ def open_incident(
             paths = [first / SOURCES]
             name = stored.name
             options = stored_options(stored) | options
-    gathered = gather(paths, folder, name=name, progress=progress, at=at, **options)
-    return gathered.incident, gathered.to_dict()
+    analysis = gather(paths, folder, name=name, progress=progress, at=at, **options)
+    return analysis.incident, analysis.to_dict()
 
 
 def stored_options(incident: Incident) -> dict[str, Any]:
-    """Return the arguments of `gather` that an incident was created with."""
-    asked = incident.about.get("asked", {})
+    """Return the arguments of `analyse_files` that an incident was created with."""
+    options = incident.about.get("asked", {})
     return {
-        "topology": incident.topology if asked.get("designed", True) else None,
-        "given": asked.get("map"),
-        "zone": asked.get("zone", ""),
-        "year": asked.get("year"),
+        "topology": incident.topology if options.get("designed", True) else None,
+        "given": options.get("map"),
+        "zone": options.get("zone", ""),
+        "year": options.get("year"),
         "within": asked_within(incident),
     }
 

@@ -1,4 +1,4 @@
-"""Where advice learns by itself how parts stand: from an incident's folder, or by a short look at the live cluster."""
+"""Determine the cluster state that advice is based on, from an incident folder or by probing the live cluster."""
 
 from __future__ import annotations
 
@@ -19,23 +19,26 @@ if TYPE_CHECKING:
     from meshlab.live.target import Target
 
 PATIENCE = 3
-"""So many times as long a look goes on while a machine is silent: on a busy host the first answers take seconds."""
+"""Probing lasts up to this many times longer while a machine is unresponsive.
+
+On a busy host, the first responses take seconds.
+"""
 
 
 def at_the_end(folder: Path, topology: Topology) -> tuple[Condition, tuple[str, ...]]:
-    """Gives how the parts of a design stood when an incident's evidence ended, and what is to be doubted of that."""
+    """Return the cluster state at the end of an incident's evidence, and caveats about it."""
     from meshlab.incident.pipeline import read_incident
 
     incident = read_incident(folder)
-    if (seen := incident.watched) is not None:
-        return watched(seen, incident.topology), tuple(_doubts(seen, incident.topology))
+    if (timeline := incident.watched) is not None:
+        return watched(timeline, incident.topology), tuple(_doubts(timeline, incident.topology))
     return found(incident.findings, topology), tuple(doubts_of(incident.findings, topology))
 
 
 def look(
     topology: Topology, target: Target, seconds: float, *, omni: Callable[[], object] | None = None
 ) -> tuple[Condition, tuple[str, ...]]:
-    """Asks the cluster on a target what a watch asks, keeps nothing, and gives what `looked` makes of it."""
+    """Record the live cluster in a temporary folder, and return its state and caveats about it."""
     from meshlab.incident.watch import watch
 
     with TemporaryDirectory(prefix="meshlab-look-") as scratch:
@@ -55,46 +58,59 @@ def look(
 
 
 def enough(topology: Topology, seconds: float, seen: Timeline) -> bool:
-    """Says whether a look has lasted its time, and every machine has answered last."""
-    lanes = (seen.of(one.name) for one in topology.machines)
-    return seen.horizon >= seconds and all(lane and lane[-1].state is not State.UNREACHABLE for lane in lanes)
+    """Return whether `seconds` have passed and every machine responded to its latest probe."""
+    histories = (seen.of(machine.name) for machine in topology.machines)
+    return seen.horizon >= seconds and all(
+        history and history[-1].state is not State.UNREACHABLE for history in histories
+    )
 
 
 def looked(samples: Samples, topology: Topology) -> tuple[Condition, tuple[str, ...]]:
-    """Gives how the parts stood at the end of some samples, and what is to be doubted of that."""
-    seen = observed(samples, topology)
-    unlisted = Condition.of(
+    """Return the cluster state at the end of the samples, and caveats about it."""
+    timeline = observed(samples, topology)
+    removed = Condition.of(
         (), ((name, "removed") for name in _unlisted(credible(samples, topology), topology))
     )
-    return unlisted.joined(watched(seen, topology)), (*_doubts(seen, topology), *about_the_observer(seen))
+    return removed.joined(watched(timeline, topology)), (
+        *_doubts(timeline, topology),
+        *about_the_observer(timeline),
+    )
 
 
 def _unlisted(samples: Samples, topology: Topology) -> list[str]:
-    """Gives who was removed from etcd before the look: it never says its id, but all that are listed are others."""
-    answers = [one for own in samples.of("etcd").values() for one in own if one.answered]
-    names = {one.answer.get("member_id"): one.component for one in answers}
-    lists = [
-        one
-        for one in answers
-        if "voters" in one.answer and one.answer.get("leader") == one.answer.get("member_id")
+    """Return the machines that were removed from etcd before probing began.
+
+    A removed member never reports its id, so this works only if every listed id belongs to another machine.
+    """
+    responses = [
+        sample
+        for machine_samples in samples.of("etcd").values()
+        for sample in machine_samples
+        if sample.answered
     ]
-    if not lists:
+    names = {sample.answer.get("member_id"): sample.component for sample in responses}
+    member_lists = [
+        sample
+        for sample in responses
+        if "voters" in sample.answer and sample.answer.get("leader") == sample.answer.get("member_id")
+    ]
+    if not member_lists:
         return []
-    last = max(lists, key=lambda one: one.got).answer
-    members = {names.get(one) for one in (*last["voters"], *last.get("learners", ()))}
-    own = (one for group in topology.raft_groups if group.engine == ETCD for one in group.voters)
-    return [] if None in members else [one for one in own if one not in members]
+    latest = max(member_lists, key=lambda sample: sample.got).answer
+    members = {names.get(member_id) for member_id in (*latest["voters"], *latest.get("learners", ()))}
+    voters = (voter for group in topology.raft_groups if group.engine == ETCD for voter in group.voters)
+    return [] if None in members else [voter for voter in voters if voter not in members]
 
 
 def _doubts(seen: Timeline, topology: Topology) -> Iterator[str]:
     end = seen.horizon - 1e-6
-    if all(seen.state_at(one.name, end) in (None, State.UNREACHABLE) for one in topology.machines):
+    if all(seen.state_at(machine.name, end) in (None, State.UNREACHABLE) for machine in topology.machines):
         yield "no machine responded; this advice applies only if this host's connection to the cluster works"
-    living = so_at_the_end(seen, "talos-away", "talos-back")
-    unasked = (one.name for one in topology.machines if seen.state_at(one.name, end) is None)
-    if names := ", ".join(name for name in unasked if name not in living):
+    talos_unresponsive = so_at_the_end(seen, "talos-away", "talos-back")
+    unprobed = (machine.name for machine in topology.machines if seen.state_at(machine.name, end) is None)
+    if names := ", ".join(name for name in unprobed if name not in talos_unresponsive):
         yield f"{names} could not be probed; assumed to be up"
-    for name in living:
+    for name in talos_unresponsive:
         yield f"the Talos API of {name} is unresponsive but its pods respond; assumed to be up, etcd not probed"
     for group in topology.raft_groups:
         if seen.state_at(group.name, end) is None:

@@ -49,21 +49,21 @@ FORMAT = "meshlab-gathered-1"
 CUT_SHORT = "logs and events: the recording was cut short before they were collected"
 _NOTHING_YET = Timeline("observed", 0.0)
 MOST_LINES = 20
-"""Lines of a file that were not understood whose numbers are kept."""
+"""The number of unparsed lines per file whose line numbers are stored."""
 _PARTS = {
     **dict.fromkeys(
         ("files", "unread", "clocks", "findings", "members", "seals", "unexplained", "silent"), list
     ),
     **dict.fromkeys(("not_understood", "heard", "ranking"), dict),
 }
-"""What must be there to say what is known."""
+"""The keys that a stored summary must have, and their types."""
 _EPISODE_PARTS = {"episodes": list, "background": list, "other_errors": list, "capture": dict}
 _AGAIN = "read the files again: meshlab incident ingest"
 
 
 @dataclass(frozen=True)
 class Gathered:
-    """An incident made of files: what was read, the facts that were found in it, and all of it as `known` for JSON."""
+    """An analysed incident with its ingested files, its findings and a JSON summary."""
 
     incident: Incident
     read: Ingested
@@ -72,7 +72,7 @@ class Gathered:
     snapshot: Snapshot = field(default_factory=Snapshot, compare=False, repr=False)
 
     def to_dict(self) -> dict[str, Any]:
-        """Gives what was read and found, and how the cluster stood, for JSON."""
+        """Return the JSON summary of the inputs, the findings and the cluster state."""
         return dict(self.known)
 
 
@@ -114,34 +114,38 @@ def gather(
         hint = f"copy the files into {folder / LOGS}, or pass it as an input and write elsewhere: -o FOLDER"
         raise InputError.single(folder, message, hint)
     catalogue = load_catalogue(rules)
-    watches = [
+    recordings = [
         Path(path) for path in paths if (Path(path) / SAMPLES).is_file() and (Path(path) / TOPOLOGY).is_file()
     ]
-    if topology is None and watches:
-        topology = load(watches[0] / TOPOLOGY)
-    profile = _about(head(watches[0])).get("profile") if watches and (watches[0] / ABOUT).exists() else None
-    read = ingest(paths, folder, topology=topology, given=given, zone=zone, year=year, progress=progress)
-    if not read.tallies:
-        why = [Problem(one.name, 0, 0, one.why) for one in read.not_read[:MOST_LINES]]
-        raise InputError(why or [Problem(str(path), 0, 0, "contains nothing to read") for path in paths])
-    asked = {"designed": topology is not None, "map": dict(given or {}), "zone": zone, "year": year}
-    if within != ALWAYS:
-        asked["within"] = [end if math.isfinite(end) else None for end in within]
-    known = Incident(
-        name or folder.name,
-        topology or seen(read.names, name or folder.name),
-        _NOTHING_YET,
-        not_collected=tuple(f"{one.name} {one.why}" for one in read.not_read),
-        about={"asked": asked, **({"profile": profile} if profile else {})},
+    if topology is None and recordings:
+        topology = load(recordings[0] / TOPOLOGY)
+    profile = (
+        _about(head(recordings[0])).get("profile")
+        if recordings and (recordings[0] / ABOUT).exists()
+        else None
     )
-    gathered = _analyse(read, known, catalogue, designed=topology is not None, at=at)
+    ingested = ingest(paths, folder, topology=topology, given=given, zone=zone, year=year, progress=progress)
+    if not ingested.tallies:
+        problems = [Problem(skipped.name, 0, 0, skipped.why) for skipped in ingested.not_read[:MOST_LINES]]
+        raise InputError(problems or [Problem(str(path), 0, 0, "contains nothing to read") for path in paths])
+    options = {"designed": topology is not None, "map": dict(given or {}), "zone": zone, "year": year}
     if within != ALWAYS:
-        insist_on_lines(read, within)  # only now: the folder is to be of one reading, not half of the last
-    return gathered
+        options["within"] = [end if math.isfinite(end) else None for end in within]
+    draft = Incident(
+        name or folder.name,
+        topology or seen(ingested.names, name or folder.name),
+        _NOTHING_YET,
+        not_collected=tuple(f"{skipped.name} {skipped.why}" for skipped in ingested.not_read),
+        about={"asked": options, **({"profile": profile} if profile else {})},
+    )
+    result = _analyse(ingested, draft, catalogue, designed=topology is not None, at=at)
+    if within != ALWAYS:
+        insist_on_lines(ingested, within)  # Checked last, so that the folder never mixes two runs.
+    return result
 
 
 def asked_within(incident: Incident) -> tuple[float, float]:
-    """Gives from when to when the lines of an incident were to be judged."""
+    """Return the period that the analysis of an incident was limited to, in Unix seconds."""
     since, until = incident.about.get("asked", {}).get("within") or (None, None)
     return -math.inf if since is None else since, math.inf if until is None else until
 
@@ -155,55 +159,62 @@ def of_watch(
     not_collected: Sequence[str] = (),
     about: Mapping[str, Any] | None = None,
 ) -> Incident:
-    """Makes an incident of what a watch has left in its folder: ``samples.jsonl``, and whatever lies in ``logs/``.
+    """Build an incident from the ``samples.jsonl`` and ``logs/`` of a recording.
 
     Raises
     ------
     InputError
-        The samples are damaged; names the line.
+        The samples file is corrupt. The error names the line.
     """
     samples = read_samples(folder / SAMPLES)
     if not (folder / ABOUT).exists():
         begin(folder, topology, name or folder.name, about or {})
-    there = _left_in(folder)
-    read = ingest([folder], folder, topology=topology)
-    # That a machine had nothing to say is no lack, and what a collection lacks its collectors have said.
-    unread = (f"{one.name} {one.why}" for one in read.not_read if there.get(one.name))
-    lacking = tuple(dict.fromkeys((*not_collected, *unread)))
-    known = Incident(
+    file_sizes = _left_in(folder)
+    ingested = ingest([folder], folder, topology=topology)
+    # An empty log is not missing evidence, and the collectors have already reported their own failures.
+    unread = (
+        f"{skipped.name} {skipped.why}" for skipped in ingested.not_read if file_sizes.get(skipped.name)
+    )
+    missing = tuple(dict.fromkeys((*not_collected, *unread)))
+    draft = Incident(
         name or folder.name,
         topology,
         _NOTHING_YET,
         (),
         notes,
         None,
-        lacking,
-        {**(about or {}), "read": there},
+        missing,
+        {**(about or {}), "read": file_sizes},
     )
-    return _analyse(read, known, load_catalogue(), samples=samples).incident
+    return _analyse(ingested, draft, load_catalogue(), samples=samples).incident
 
 
 def read_incident(folder: Path) -> Incident:
-    """Gives the incident of a folder; of a watch, also where it was cut short or files were laid into it since.
+    """Load an incident. A recording is analysed again if it was interrupted or its files have changed.
 
     Raises
     ------
     InputError
-        It is no such folder, or a part of it cannot be read; says which.
+        The folder is not an incident, or one of its files cannot be read.
     """
-    said = head(folder)
-    if said.get("unfinished"):
+    header = head(folder)
+    if header.get("unfinished"):
         topology = load(folder / TOPOLOGY)
-        name = str(said.get("name", folder.name))
-        return of_watch(folder, topology, name, not_collected=(CUT_SHORT,), about=_about(said))
-    known = Incident.load(folder)
+        name = str(header.get("name", folder.name))
+        return of_watch(folder, topology, name, not_collected=(CUT_SHORT,), about=_about(header))
+    incident = Incident.load(folder)
     if not (folder / SAMPLES).is_file() or (
-        "names" in known.about and known.about.get("read") == _left_in(folder)
+        "names" in incident.about and incident.about.get("read") == _left_in(folder)
     ):
-        return known
-    lacking = [one for one in known.not_collected if not one.startswith(f"{LOGS}/")]
+        return incident
+    missing = [note for note in incident.not_collected if not note.startswith(f"{LOGS}/")]
     return of_watch(
-        folder, known.topology, known.name, notes=known.notes, not_collected=lacking, about=known.about
+        folder,
+        incident.topology,
+        incident.name,
+        notes=incident.notes,
+        not_collected=missing,
+        about=incident.about,
     )
 
 
@@ -212,34 +223,39 @@ def _about(said: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _left_in(folder: Path) -> dict[str, int]:
-    """Gives the size of each file of a watch, by its name as evidence."""
-    files = [folder / SAMPLES, *sorted(one for one in (folder / LOGS).rglob("*") if one.is_file())]
-    return {one.relative_to(folder).as_posix(): one.stat().st_size for one in files}
+    """Return the size in bytes of each file of a recording, by relative path."""
+    files = [folder / SAMPLES, *sorted(path for path in (folder / LOGS).rglob("*") if path.is_file())]
+    return {path.relative_to(folder).as_posix(): path.stat().st_size for path in files}
 
 
 def _watch(read: Ingested, topology: Topology, designed: bool) -> tuple[Samples | None, list[str]]:
-    """Gives the longest watch among the files, and says of each other why it is only read line by line."""
-    found: list[Samples] = []
-    left = []
-    for source in (one for one in read.sources if is_of_samples(one.path)):
+    """Return the longest usable recording, and a note on why each of the others is read only as a log."""
+    recordings: list[Samples] = []
+    notes = []
+    for source in read.sources:
+        if not is_of_samples(source.path):
+            continue
         try:
             samples = read_samples(source.path, source.name)
         except InputError as error:
-            left.append(f"{source.name} is an incomplete recording: {error.problems[0].message}")
+            notes.append(f"{source.name} is an incomplete recording: {error.problems[0].message}")
             continue
-        asked = samples.of("machine").keys()
-        if designed and asked and all(name in topology for name in asked):
-            found.append(samples)
+        probed = samples.of("machine").keys()
+        if designed and probed and all(name in topology for name in probed):
+            recordings.append(samples)
         else:
-            left.append(f"{source.name} records machines that are not in the spec: pass its spec with --spec")
-    found.sort(key=lambda one: -one.horizon)
-    return next(iter(found), None), left + [
-        f"{one.source} is a second recording: analyse it separately" for one in found[1:]
+            notes.append(
+                f"{source.name} records machines that are not in the spec: pass its spec with --spec"
+            )
+    recordings.sort(key=lambda recording: -recording.horizon)
+    notes += [
+        f"{recording.source} is a second recording: analyse it separately" for recording in recordings[1:]
     ]
+    return next(iter(recordings), None), notes
 
 
 def _on_one_clock(samples: Samples, noted: Sequence[Row]) -> Samples:
-    """Gives the samples with their zero in true time, where the logs prove that the observer's clock is off."""
+    """Correct the epoch of the samples if the logs prove that the observer's clock is skewed."""
     first = min(
         (row for row in noted if row.source == samples.source), key=lambda row: row.line, default=None
     )
@@ -257,56 +273,60 @@ def _analyse(
     samples: Samples | None = None,
     at: float | None = None,
 ) -> Gathered:
-    """Run the stages that follow the store, and save the result. `known` holds the incident's name and options."""
+    """Run the stages that follow the store, and save the result. `draft` holds the incident's name and options."""
     folder = read.folder
     cluster = known.topology
     within = asked_within(known)
-    samples, unwatched = (samples, []) if samples else _watch(read, cluster, designed)
+    samples, recording_notes = (samples, []) if samples else _watch(read, cluster, designed)
 
-    stored_rows, mixed = without_mixed_clusters(ordered(rows(folder, bursts=True)))
-    whole = Evidence(stored_rows, cluster, read.names, scan(folder, catalogue))
-    status_rows = as_said(row for row in whole.rows if "capture" in row.keys)
+    stored_rows, metrics_notes = without_mixed_clusters(ordered(rows(folder, bursts=True)))
+    all_evidence = Evidence(stored_rows, cluster, read.names, scan(folder, catalogue))
+    status_rows = as_said(row for row in all_evidence.rows if "capture" in row.keys)
     snapshot = assemble(read.objects, read.not_read, read.names, status_rows)
-    capture = capture_state(snapshot, whole, capture_time(folder) or math.nan, read.not_read)
-    evidence = _limited(whole, capture, within)
-    logged = findings(evidence)
+    capture = capture_state(snapshot, all_evidence, capture_time(folder) or math.nan, read.not_read)
+    evidence = _limited(all_evidence, capture, within)
+    log_findings = findings(evidence)
     if not samples and not within[1] < capture.at:
-        logged = (*logged, *unreported(capture, logged, evidence))
-    watch = observed(_on_one_clock(samples, evidence.rows), cluster) if samples else None
-    found = in_order((*logged, *(facts(watch, cluster) if watch else ())))
+        log_findings = (*log_findings, *unreported(capture, log_findings, evidence))
+    recording = observed(_on_one_clock(samples, evidence.rows), cluster) if samples else None
+    all_findings = in_order((*log_findings, *(facts(recording, cluster) if recording else ())))
 
-    messages = [one for one in templates(folder) if not samples or one.file != samples.source]
+    messages = [template for template in templates(folder) if not samples or template.file != samples.source]
     baseline = Baseline(messages, log_spans(folder), catalogue.is_harmless)
-    diagnosis = diagnose(found, whole, capture, baseline, partial(original_lines, folder), within)
+    diagnosis = diagnose(
+        all_findings, all_evidence, capture, baseline, partial(original_lines, folder), within
+    )
 
-    summary = select({**_summary(read, known, evidence, found, samples), **diagnosis}, at=at)
+    summary = select({**_summary(read, known, evidence, all_findings, samples), **diagnosis}, at=at)
     summary["silent"] = silent(summary, [machine.name for machine in cluster.machines] if designed else ())
-    named = _with_names(evidence, samples)
-    about = _about_watch(read, samples) if samples else {"gathered": True, "leaders": leaders(whole)}
+    named_rows = _with_names(evidence, samples)
+    metadata = (
+        _about_watch(read, samples) if samples else {"gathered": True, "leaders": leaders(all_evidence)}
+    )
     incident = replace(
         known,
         topology=cluster if designed else derived(read, snapshot, summary["members"], cluster),
-        timeline=timeline(named, logged, watch),
-        rows=named,
-        findings=found,
-        not_collected=(*known.not_collected, *unwatched, *mixed),
-        about={**known.about, **about},
+        timeline=timeline(named_rows, log_findings, recording),
+        rows=named_rows,
+        findings=all_findings,
+        not_collected=(*known.not_collected, *recording_notes, *metrics_notes),
+        about={**known.about, **metadata},
     ).save(folder)
     (folder / GATHERED).write_text(json.dumps(summary, indent=2, ensure_ascii=False), encoding="utf-8")
-    return Gathered(incident, read, found, summary, snapshot)
+    return Gathered(incident, read, all_findings, summary, snapshot)
 
 
 def _limited(evidence: Evidence, capture: Capture, within: tuple[float, float]) -> Evidence:
     """Return the evidence of a period, including status checks that failed earlier and still fail."""
     if within == ALWAYS:
         return evidence
-    failing = {place for check in capture.failing for place in check.proofs}
+    failing = {location for check in capture.failing for location in check.proofs}
 
-    def selected(row: Row) -> bool:
+    def is_selected(row: Row) -> bool:
         return row.t_lo <= within[1] and (row.t_hi + row.took >= within[0] or row.evidence in failing)
 
-    matches = tuple(match for match in evidence.matched if selected(match.row))
-    return replace(evidence, rows=tuple(filter(selected, evidence.rows)), matches=matches)
+    matches = tuple(match for match in evidence.matched if is_selected(match.row))
+    return replace(evidence, rows=tuple(filter(is_selected, evidence.rows)), matches=matches)
 
 
 def _with_names(evidence: Evidence, samples: Samples | None) -> tuple[Row, ...]:
@@ -320,9 +340,9 @@ def _with_names(evidence: Evidence, samples: Samples | None) -> tuple[Row, ...]:
 
 def _about_watch(read: Ingested, samples: Samples) -> dict[str, Any]:
     """Return the recording's file, and the other names of each machine, including its Vault pods."""
-    names = {name: list(also) for name, also in read.names.machines.items()}
-    for machine, own in samples.of("vault").items():
-        pods = (str(one.answer["pod"]) for one in own if one.answer.get("pod"))
+    names = {name: list(aliases) for name, aliases in read.names.machines.items()}
+    for machine, vault_samples in samples.of("vault").items():
+        pods = (str(sample.answer["pod"]) for sample in vault_samples if sample.answer.get("pod"))
         names[machine] = list(dict.fromkeys((*names.get(machine, ()), *pods)))
     return {"watch": samples.source, "names": names}
 
@@ -330,7 +350,7 @@ def _about_watch(read: Ingested, samples: Samples) -> dict[str, Any]:
 def _summary(
     read: Ingested, known: Incident, evidence: Evidence, found: Sequence[Finding], samples: Samples | None
 ) -> dict[str, Any]:
-    """Return what was read and detected, for JSON."""
+    """Return the JSON summary of the input files and findings."""
     return {
         "format": FORMAT,
         "name": known.name,
@@ -342,19 +362,19 @@ def _summary(
             if tally.listed
         },
         "heard": heard(read.folder),
-        "findings": [one.to_dict() for one in found],
+        "findings": [finding.to_dict() for finding in found],
         "members": members(evidence),
         "seals": seals(evidence),
     }
 
 
 def gathered_in(folder: Path) -> dict[str, Any] | None:
-    """Gives what `Gathered.to_dict` gave of the incident in a folder; None where that is none that was read.
+    """Return the stored `PipelineResult.to_dict` of a folder, or None if it holds no analysed incident.
 
     Raises
     ------
     InputError
-        It is, and what was known of it is gone, or is of another version.
+        The summary is missing, invalid or in another format version.
     """
     if not (folder / ABOUT).exists():
         return None
@@ -362,15 +382,19 @@ def gathered_in(folder: Path) -> dict[str, Any] | None:
         read_incident(folder)
     if not _about(head(folder)).keys() & {"gathered", "read"} and not (folder / LIST).exists():
         return None
-    found = read_json(folder / GATHERED, _AGAIN)
-    check_document("gathered", found, folder / GATHERED)
-    if not isinstance(found, dict) or found.get("format") != FORMAT:
+    summary = read_json(folder / GATHERED, _AGAIN)
+    check_document("gathered", summary, folder / GATHERED)
+    if not isinstance(summary, dict) or summary.get("format") != FORMAT:
         raise InputError.single(folder / GATHERED, f"its format must be {FORMAT!r}", _AGAIN)
-    parts = _PARTS | (_EPISODE_PARTS if "episodes" in found else {})
-    wrong = [name for name, kind in parts.items() if not isinstance(found.get(name), kind)]
-    if wrong:
-        raise InputError.single(folder / GATHERED, f"has missing or invalid keys: {', '.join(wrong)}", _AGAIN)
+    required = _PARTS | (_EPISODE_PARTS if "episodes" in summary else {})
+    invalid = [
+        name for name, expected_type in required.items() if not isinstance(summary.get(name), expected_type)
+    ]
+    if invalid:
+        raise InputError.single(
+            folder / GATHERED, f"has missing or invalid keys: {', '.join(invalid)}", _AGAIN
+        )
     try:
-        return select(with_episodes(found), index=found.get("episode"))
+        return select(with_episodes(summary), index=summary.get("episode"))
     except (AttributeError, KeyError, TypeError, ValueError) as error:
         raise InputError.single(folder / GATHERED, f"has an invalid diagnosis: {error!r}", _AGAIN) from None

@@ -1,4 +1,4 @@
-"""The post-mortem of an incident: its causes, the best of them replayed, and the report."""
+"""Build a post-mortem: rank the causes of a recording, replay the most probable one and write the report."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from meshlab.parameters import Parameters
 
 @dataclass(frozen=True)
 class PostMortem:
-    """An incident with its causes, the best of them replayed, and the report."""
+    """An incident with its ranked causes, a replay of the most probable one, and the report."""
 
     incident: Incident
     explanation: Explanation
@@ -46,43 +46,45 @@ def post_mortem(
     author: str = "",
     progress: Progress | None = None,
 ) -> PostMortem:
-    """Finds the most likely cause of an incident, replays it, and builds the report.
+    """Find the most probable cause of an incident, replay it and build the report.
 
     Parameters
     ----------
     incident
-        An incident, or the folder that `watch` has written. A folder also gets ``explanation.json``.
+        An incident, or a folder written by `watch`. ``explanation.json`` is added to the folder.
     parameters
-        How parts behave there; by default those of the place that was watched: the embedded cluster's own, or
-        the defaults joined with what the spec says.
+        Simulation parameters. By default, those of the emulated cluster if that was recorded, otherwise the
+        defaults merged with the spec.
     progress
-        Called with (done, of, candidate) while candidates are simulated.
+        Called with (completed, total, candidate) while candidates are simulated.
 
     Raises
     ------
     InputError
-        The incident was read from files: of most parts nothing is known in most of the time, which is not a watch in
-        which nothing failed.
+        The incident was imported from logs. Logs leave most component states unknown, and the simulation would
+        mistake that for the absence of failures.
     """
-    found = read_incident(incident) if isinstance(incident, Path) else incident
-    watched = found.watched
-    if watched is None:
-        where = found.folder or found.name
-        what = "was imported from logs; ranking by simulation needs a recording"
-        raise InputError.single(where, what, f"rank the causes in its logs with: meshlab incident {where}")
-    if parameters is None and found.about.get("profile") == "embedded":
+    loaded = read_incident(incident) if isinstance(incident, Path) else incident
+    recording = loaded.watched
+    if recording is None:
+        location = loaded.folder or loaded.name
+        message = "was imported from logs; ranking by simulation needs a recording"
+        raise InputError.single(
+            location, message, f"rank the causes in its logs with: meshlab incident {location}"
+        )
+    if parameters is None and loaded.about.get("profile") == "embedded":
         parameters = Parameters.embedded()
-    explanation = explained(found, parameters=parameters, seed=seed, progress=progress)
-    again = replay(
-        found.topology,
-        watched,
+    explanation = explained(loaded, parameters=parameters, seed=seed, progress=progress)
+    replayed = replay(
+        loaded.topology,
+        recording,
         explanation.best,
         replicates=replicates,
         seed=seed,
         parameters=parameters,
     )
-    report = build_report(found, again, explanation, parameters=parameters, author=author)
-    if found.folder is not None:
-        path = found.folder / "explanation.json"
+    report = build_report(loaded, replayed, explanation, parameters=parameters, author=author)
+    if loaded.folder is not None:
+        path = loaded.folder / "explanation.json"
         path.write_text(json.dumps(explanation.to_dict(), indent=2), encoding="utf-8")
-    return PostMortem(found, explanation, again, report)
+    return PostMortem(loaded, explanation, replayed, report)

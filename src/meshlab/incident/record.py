@@ -1,4 +1,4 @@
-"""An incident as a folder: samples, logs, rows, timeline, topology, notes - all that a report rests on."""
+"""The incident and its folder format: samples, logs, rows, timeline, topology and notes."""
 
 from __future__ import annotations
 
@@ -34,10 +34,11 @@ _AGAIN = "is this an incident's folder? `meshlab observe` writes one"
 
 @dataclass(frozen=True)
 class Incident:
-    """Everything known of one incident.
+    """The evidence and findings of one incident.
 
-    `rows` are the lines of note, `findings` the facts in them and in what an observer saw; `not_collected` is what
-    could not be had, and why.
+    `rows` are the notable log records. `findings` are detected in those rows and in the recording, if there is
+    one. `not_collected` lists missing evidence with the reason. `about` is metadata, such as the analysis
+    options.
     """
 
     name: str
@@ -52,27 +53,31 @@ class Incident:
 
     @property
     def samples(self) -> str:
-        """How evidence names the file of the watch; nothing where nobody watched."""
+        """The name under which the samples file is cited, or "" if there is no recording."""
         return "" if self.about.get("gathered") else str(self.about.get("watch", SAMPLES))
 
     @property
     def watched(self) -> Timeline | None:
-        """What the observer saw, and nothing else: only there is it known that what is not told did not happen."""
+        """The timeline without log events, or None if there is no recording.
+
+        Only in a recording does the absence of an event show that it did not happen.
+        """
         if not self.samples:
             return None
-        seen = self.timeline.shifted(0.0)
+        timeline = self.timeline.shifted(0.0)
         return replace(
-            seen, events=tuple(one for one in seen.events if all(map(self.is_sample, one.evidence)))
+            timeline,
+            events=tuple(event for event in timeline.events if all(map(self.is_sample, event.evidence))),
         )
 
     def is_sample(self, place: str) -> bool:
-        """Says whether a place of the evidence is one of the watch."""
+        """Return whether a ``file:line`` refers to the samples file."""
         return bool(self.samples) and place.rpartition(":")[0] == self.samples
 
     def save(self, folder: Path) -> Incident:
-        """Writes the incident to a folder and gives it back with that folder; samples and logs stay as they are."""
+        """Write the incident and return a copy with `folder` set. Samples and logs are not modified."""
         folder.mkdir(parents=True, exist_ok=True)
-        about = {
+        header = {
             "format": FORMAT,
             "name": self.name,
             "not_collected": list(self.not_collected),
@@ -83,37 +88,38 @@ class Incident:
         _write(folder / NOTES, self.notes)
         write_rows(self.rows, folder / ROWS)
         _write(
-            folder / FINDINGS, json.dumps({"findings": [one.to_dict() for one in self.findings]}, indent=2)
+            folder / FINDINGS,
+            json.dumps({"findings": [finding.to_dict() for finding in self.findings]}, indent=2),
         )
-        _write(folder / ABOUT, json.dumps(about, indent=2))
+        _write(folder / ABOUT, json.dumps(header, indent=2))
         return replace(self, folder=folder)
 
     @classmethod
     def load(cls, folder: Path) -> Incident:
-        """Reads an incident's folder as it was saved; `gathered.read_incident` also reads what came into it since.
+        """Load an incident as it was saved. Use `pipeline.read_incident` to include files added since.
 
         Raises
         ------
         InputError
-            It is no such folder, or a part of it cannot be read; says which.
+            The folder is not an incident, or one of its files cannot be read.
         """
-        about = head(folder)
-        if about.get("unfinished"):
+        header = head(folder)
+        if header.get("unfinished"):
             raise InputError.single(
                 folder, "contains a recording that was cut short", f"meshlab incident {folder} reads it"
             )
-        if about.get("format") != FORMAT:
+        if header.get("format") != FORMAT:
             raise InputError.single(
                 folder / ABOUT, "this is not an incident", f"its format must be {FORMAT!r}"
             )
-        told = about.get("about", {})
-        missing = about.get("not_collected", [])
-        if not isinstance(told, dict) or not isinstance(missing, list):
+        metadata = header.get("about", {})
+        missing = header.get("not_collected", [])
+        if not isinstance(metadata, dict) or not isinstance(missing, list):
             raise InputError.single(
                 folder / ABOUT, "`about` must be a map and `not_collected` a list", _AGAIN
             )
-        rows = folder / ROWS
-        notes = folder / NOTES
+        rows_path = folder / ROWS
+        notes_path = folder / NOTES
         try:
             timeline = Timeline.from_dict(_json(folder / TIMELINE))
         except (AttributeError, KeyError, TypeError, ValueError) as error:
@@ -121,33 +127,33 @@ class Incident:
                 folder / TIMELINE, f"not a timeline: {error}", "recreate it from the samples"
             ) from error
         return cls(
-            str(about.get("name", folder.name)),
+            str(header.get("name", folder.name)),
             load(folder / TOPOLOGY),
             timeline,
-            read_rows(rows) if rows.exists() else (),
-            read_text(notes) if notes.exists() else "",
+            read_rows(rows_path) if rows_path.exists() else (),
+            read_text(notes_path) if notes_path.exists() else "",
             folder,
             tuple(str(part) for part in missing),
-            told,
+            metadata,
             _findings(folder / FINDINGS),
         )
 
 
 def begin(folder: Path, topology: Topology, name: str, about: Mapping[str, Any]) -> None:
-    """Writes down what is watched before the watch begins, so that its samples can be read whatever becomes of it."""
+    """Write the topology and header before recording, so that an interrupted recording is still readable."""
     folder.mkdir(parents=True, exist_ok=True)
     _write(folder / TOPOLOGY, dump(topology))
-    first = {"format": FORMAT, "name": name, "unfinished": True, "about": dict(about)}
-    _write(folder / ABOUT, json.dumps(first, indent=2))
+    header = {"format": FORMAT, "name": name, "unfinished": True, "about": dict(about)}
+    _write(folder / ABOUT, json.dumps(header, indent=2))
 
 
 def head(folder: Path) -> dict[str, Any]:
-    """Gives what a folder says of itself: format, name, and whether it is `unfinished`.
+    """Return the contents of ``incident.json``: format, name, metadata and the ``unfinished`` flag.
 
     Raises
     ------
     InputError
-        It says nothing.
+        The file is missing or invalid.
     """
     if not (folder / ABOUT).exists() and (folder / SAMPLES).exists():
         raise InputError.single(
@@ -155,16 +161,18 @@ def head(folder: Path) -> dict[str, Any]:
             "has samples but no topology: the recording was cut short",
             "pass the spec: meshlab incident FOLDER --spec SPEC",
         )
-    about = _json(folder / ABOUT)
-    check_document("incident", about, folder / ABOUT)
-    return about
+    header = _json(folder / ABOUT)
+    check_document("incident", header, folder / ABOUT)
+    return header
 
 
 def from_samples(samples: Samples, topology: Topology, name: str, *, notes: str = "") -> Incident:
-    """Gives the incident that a watch saw, without a folder."""
-    seen = observed(samples, topology)
+    """Build an in-memory incident from the samples of a recording."""
+    timeline = observed(samples, topology)
     about = {"watch": samples.source}
-    return Incident(name, topology, seen, (), notes, about=about, findings=in_order(facts(seen, topology)))
+    return Incident(
+        name, topology, timeline, (), notes, about=about, findings=in_order(facts(timeline, topology))
+    )
 
 
 def _findings(path: Path) -> tuple[Finding, ...]:
@@ -182,6 +190,6 @@ def _json(path: Path) -> dict[str, Any]:
 
 
 def _write(path: Path, text: str) -> None:
-    part = path.with_name(path.name + ".part")
-    part.write_text(text, encoding="utf-8")
-    part.replace(path)
+    temporary = path.with_name(path.name + ".part")
+    temporary.write_text(text, encoding="utf-8")
+    temporary.replace(path)

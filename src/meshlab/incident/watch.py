@@ -1,4 +1,4 @@
-"""Watch a live cluster: ask, write down, collect, and keep all of it as an incident."""
+"""Record a live cluster: probe it, collect its logs and save both as an incident."""
 
 from __future__ import annotations
 
@@ -24,16 +24,16 @@ from meshlab.provision.state.secret_store import Strongbox
 from meshlab.provision.state.workspace import Workspace
 
 BEFORE_S = 3600.0
-"""So long before a watch its evidence begins: why it breaks is often what was changed before."""
+"""Logs are collected from this long before the recording, because an earlier change is often the cause."""
 CALM_WITHIN_S = 30.0
-"""A watch that should begin calm is begun anew for so long at most."""
+"""How long to keep restarting a recording that needs a healthy baseline."""
 NOT_CALM = (
     "Some probes timed out before the fault was injected; the observer's host may have been overloaded."
 )
 
 
 class _NotCalm(Exception):
-    """Parts that nothing has struck yet are silent."""
+    """A component was unresponsive before any fault was injected."""
 
 
 def watch(
@@ -52,31 +52,33 @@ def watch(
     calm_s: float = 0.0,
     progress: Progress | None = None,
 ) -> Incident:
-    """Watches the cluster on a target and keeps what was seen in a folder.
+    """Record the cluster on a target and save the incident in `folder`.
+
+    See `record_cluster` for the parameters not listed here.
 
     Parameters
     ----------
     omni
-        One cheap call to Omni where it manages the cluster; None: it is looked at only where all is asked through it.
-    anyway
-        Whether to begin also where no way leads to any API server yet.
-    calm_s
-        For who breaks something after so many seconds: a watch in which anything is silent before then is begun anew,
-        on the connections that it has made, for `CALM_WITHIN_S` at most. Its incident would be one of a busy host.
+        A cheap Omni API call to use as a probe. With None, Omni is observed only if it proxies all requests.
+    allow_unreachable
+        Start even if no API server is reachable yet.
+    baseline_s
+        The time before the caller injects a fault. A probe timeout in this period points to an overloaded host,
+        so the recording restarts on the same connections, for at most `BASELINE_TIMEOUT_S`.
     progress
-        Called about four times a second with (seconds watched, seconds to watch, what is silent now); the latter are
-        infinite where nobody said how long.
+        Called about four times a second with (elapsed seconds, total seconds, unresponsive components). The total
+        is infinite if there is no time limit.
 
     Raises
     ------
     CheckFailed
-        The cluster was not brought up from here: there are no credentials of it.
+        There are no credentials, because the cluster was not provisioned from this host.
     """
-    strongbox = Strongbox.of(Workspace.locate(target, topology.name))
+    secret_store = Strongbox.of(Workspace.locate(target, topology.name))
     about = {"target": target.name, "profile": "live" if target.real else "embedded"}
     with (
-        connect(topology, target, strongbox, omni=omni, anyway=anyway) as connections,
-        reached(topology, target, 0.0) as others,
+        connect(topology, target, secret_store, omni=omni, anyway=anyway) as connections,
+        reached(topology, target, 0.0) as extra_sources,
     ):
         return watch_through(
             connections,
@@ -88,7 +90,7 @@ def watch(
             until=until,
             gather=gather,
             about=about,
-            others=others,
+            others=extra_sources,
             calm_s=calm_s,
             progress=progress,
         )
@@ -109,37 +111,36 @@ def watch_through(
     calm_s: float = 0.0,
     progress: Progress | None = None,
 ) -> Incident:
-    """Watches a live cluster, collects the logs of what still answers, and keeps all of it in a folder.
+    """Record a cluster over open connections, collect the logs of reachable machines and save the incident.
 
-    An interrupt (Ctrl-C) ends the watch; what was seen is written all the same. A watch that is killed leaves its
-    samples, of which `read_incident` still makes an incident.
+    Ctrl-C stops the recording and saves it. If the process is killed, `read_incident` can still read the samples.
 
     Parameters
     ----------
     seconds
-        How long to watch at most; infinity: until it is interrupted.
+        The maximum duration. With infinity, record until interrupted.
     until
-        Ends the watch sooner when it says so of what was observed so far (asked once a second).
+        Called once a second with the timeline so far. The recording stops when it returns True.
     gather
-        Whether to collect logs and events when the watch is over.
+        Whether to collect logs and events afterwards.
     about
-        Kept with the incident as it is.
-    others
-        Of these AWS and Omni are asked who did what, and our own journal is kept with the logs.
+        Metadata to store with the incident.
+    extra_sources
+        The sources of the AWS and Omni audit logs and of meshlab's journal.
     """
     begin(folder, connections.topology, name or folder.name, dict(about or {}))
     probes = connections.probes()
-    enough = time.monotonic() + CALM_WITHIN_S
-    restless = ""
+    deadline = time.monotonic() + CALM_WITHIN_S
+    baseline_note = ""
 
-    def told(now: float, end: float, silent: str) -> None:
-        nonlocal restless
+    def on_progress(now: float, end: float, silent: str) -> None:
+        nonlocal baseline_note
         if progress:
             progress(now, end, silent)
         if silent and now < calm_s:
-            if time.monotonic() < enough:
+            if time.monotonic() < deadline:
                 raise _NotCalm
-            restless = NOT_CALM
+            baseline_note = NOT_CALM
 
     while True:
         observer = Observer(
@@ -151,33 +152,35 @@ def watch_through(
         )
         with suppress(_NotCalm):
             with observer, suppress(KeyboardInterrupt):
-                observer.watch(seconds, told, _asked_now_and_then(observer, connections, until))
+                observer.watch(seconds, on_progress, _asked_now_and_then(observer, connections, until))
             break
     missing: tuple[str, ...] = ()
     if gather:
-        seen = observed(observer.samples(), connections.topology)
-        end = seen.horizon - 1e-6
-        quiet = frozenset(
-            m.name for m in connections.topology.machines if seen.state_at(m.name, end) is State.UNREACHABLE
+        timeline = observed(observer.samples(), connections.topology)
+        end = timeline.horizon - 1e-6
+        unreachable = frozenset(
+            machine.name
+            for machine in connections.topology.machines
+            if timeline.state_at(machine.name, end) is State.UNREACHABLE
         )
-        sources = _held(connections, (seen.epoch or 0.0) - BEFORE_S, quiet)
+        sources = _held(connections, (timeline.epoch or 0.0) - BEFORE_S, unreachable)
         if others is not None:
             sources = replace(sources, aws=others.aws, omni=others.omni, journal=others.journal)
         missing = collect(sources, folder / LOGS).missing
-    lacking = (*connections.notes, *missing)
-    notes = " ".join(filter(None, (notes, restless)))
-    return of_watch(folder, connections.topology, name, notes=notes, not_collected=lacking, about=about)
+    not_collected = (*connections.notes, *missing)
+    notes = " ".join(filter(None, (notes, baseline_note)))
+    return of_watch(folder, connections.topology, name, notes=notes, not_collected=not_collected, about=about)
 
 
 def _held(connections: Connections, since: float, quiet: frozenset[str]) -> Sources:
-    """Gives what the connections of an observer lead to, as sources of evidence."""
-    door = connections.door
+    """Return evidence sources that reuse the observer's connections."""
+    api_client = connections.door
     return Sources(
         connections.topology,
         since,
         quiet=quiet,
         talos=connections.talos,
-        door=None if door is None else lambda: door,
+        door=None if api_client is None else lambda: api_client,
     )
 
 
@@ -186,12 +189,12 @@ def _asked_now_and_then(
 ) -> Callable[[], bool] | None:
     if until is None:
         return None
-    asked = [0.0]
+    last_check_s = [0.0]
 
-    def enough() -> bool:
-        if observer.now - asked[0] < 1.0:
+    def should_stop() -> bool:
+        if observer.now - last_check_s[0] < 1.0:
             return False
-        asked[0] = observer.now
+        last_check_s[0] = observer.now
         return until(observed(observer.samples(), connections.topology))
 
-    return enough
+    return should_stop

@@ -1,1 +1,1 @@
-"""Recommend what to check and what to do."""
+"""Recommend checks and fixes. Start with `actions` for one fault, or `condition` for the whole cluster."""

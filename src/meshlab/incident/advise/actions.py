@@ -28,16 +28,16 @@ def advice(finding: Finding, evidence: Evidence | None = None, *, resolved: bool
     values = _values(finding, evidence)
     name = values.get("pod", finding.component) if fault.subject == "vault" else finding.component
     steps = fault.advice
-    words = {"component": " and ".join(name.split("--"))}
+    variables = {"component": " and ".join(name.split("--"))}
     destructive = finding.corroborated and not (resolved or finding.recovery) and bool(steps.destructive)
-    do = f"{steps.do}; then (destructive) {steps.destructive}" if destructive else steps.do
+    action = f"{steps.do}; then (destructive) {steps.destructive}" if destructive else steps.do
     changes = (*steps.commands, *(steps.destructive_commands if destructive else ()))
     return {
-        "do": fill(do, words),
-        "why": fill(steps.why, words),
-        "never": fill(steps.never, words),
+        "do": fill(action, variables),
+        "why": fill(steps.why, variables),
+        "never": fill(steps.never, variables),
         "destructive": destructive,
-        "commands": [one for one in (_check(fault, values), *_commands(changes, values)) if one],
+        "commands": [command for command in (_check(fault, values), *_commands(changes, values)) if command],
     }
 
 
@@ -50,13 +50,13 @@ def check_command(finding: Finding, evidence: Evidence | None = None) -> str:
 def advice_for(
     fault: Fault, component: str, topology: Topology | None = None, *, confirmed: bool = False
 ) -> dict[str, Any]:
-    """Return `advice` for a fault that was simulated or stated; `confirmed` includes the destructive steps."""
+    """Return `build_advice` for a simulated or user-stated fault. `confirmed` includes the destructive steps."""
     stated = Finding(fault.kind, component, "", corroborated=confirmed, definition=fault)
     return advice(stated, None if topology is None else Evidence((), topology))
 
 
 def command_for(fault: Fault, component: str, topology: Topology) -> str:
-    """Return `check_command` for a fault that was simulated or stated."""
+    """Return `build_check_command` for a simulated or user-stated fault."""
     return _check(fault, identify(component, Evidence((), topology)))
 
 
@@ -66,10 +66,12 @@ def _values(finding: Finding, evidence: Evidence | None) -> dict[str, str]:
 
 def _check(fault: Fault, values: Mapping[str, str]) -> str:
     """Return the first check whose variables are known. Only a check may fall back to talosconfig's nodes."""
-    untargeted = (one.replace(_TALOS_NODE, "talosctl ") for one in fault.check)
+    untargeted = (template.replace(_TALOS_NODE, "talosctl ") for template in fault.check)
     return next(iter(_commands((*fault.check, *untargeted), values)), "")
 
 
 def _commands(templates: Iterable[str], values: Mapping[str, str]) -> list[str]:
-    known = {name: shlex.quote(value) for name, value in values.items() if _NAME.fullmatch(value)}
-    return [fill(one, known) for one in templates if known.keys() >= set(VARIABLE.findall(one))]
+    quoted = {name: shlex.quote(value) for name, value in values.items() if _NAME.fullmatch(value)}
+    return [
+        fill(template, quoted) for template in templates if quoted.keys() >= set(VARIABLE.findall(template))
+    ]

@@ -1,4 +1,4 @@
-"""How parts stand that run and are not well, what that costs a raft group, and what to do."""
+"""The condition of a cluster: which components are down or impaired, the effect on quorum, and advice."""
 
 from __future__ import annotations
 
@@ -20,9 +20,10 @@ from meshlab.simulate.run.parts import Part, Sort
 
 
 class Costs(NamedTuple):
-    """A state: the fault that it is of, and the engines whose groups have one voter less with it.
+    """An impaired state: its fault, and the Raft engines in which the component loses its vote.
 
-    ``alone`` is false where the fault may also be less than this state: a slow disk, another program that ended.
+    `implied_by_fault` is False if the fault can occur without this state. For example, a slow disk need not
+    stall, and a process that exits need not be etcd.
     """
 
     fault: Fault
@@ -56,25 +57,25 @@ STATES = {
     "no-vault": Costs(replace(FAULTS["vault-ended"], advice=_NO_POD), (VAULT,), alone=False),
     "no-kubelet": Costs(FAULTS["kubelet-away"], ()),
 }
-"""What a part may be that runs and is not well."""
+"""The states of a component that is running but unhealthy."""
 DEAD = "dead-voter"
-"""What a voter without a machine is called in advice."""
+"""The state and placeholder name of a voter that has no machine."""
 _NO_VOTERS = ("removed", "learner")
 _OF_ETCD = (*_NO_VOTERS, "no-etcd", "idle-etcd")
-"""States of which one member of etcd has one at most."""
+"""An etcd member has at most one of these states."""
 _NEED_A_QUORUM = (*_NO_VOTERS, DEAD, "diskless", "nospace")
 """States whose remedy is a change that etcd has to commit."""
 LOOP_S = 10.0
-"""An etcd that was started again so lately, and takes no part yet, still counts as ended: Talos tries every 5 s."""
+"""An idle etcd that restarted this recently still counts as exited. Talos restarts it every 5 s."""
 _AWAY = (State.DOWN, State.UNREACHABLE, State.BOOTING)
 
 
 @dataclass(frozen=True)
 class Condition:
-    """What is down, and how other parts stand (a word of `STATES`).
+    """The components that are down, and the state of each impaired one (a key of `IMPAIRMENTS`).
 
-    `more` has the further states of parts that have several: a learner whose pod is sealed. A group is `DEAD` once for
-    each of its voters without a machine.
+    `extra_states` holds further states of the same component, such as a learner whose Vault pod is also sealed.
+    A Raft group has the state `DEAD_VOTER` once for each voter without a machine.
     """
 
     down: tuple[str, ...] = ()
@@ -85,178 +86,209 @@ class Condition:
 
     @classmethod
     def of(cls, down: Iterable[str], states: Iterable[tuple[str, str]]) -> Condition:
-        """Gives the condition of pairs of a name and a state, in which a name may stand several times."""
-        first: dict[str, str] = {}
-        more: list[tuple[str, str]] = []
-        for name, what in states:
-            if name not in first:
-                first[name] = what
-            elif what == DEAD or (name, what) not in (*first.items(), *more):
-                more.append((name, what))
-        return cls(tuple(dict.fromkeys(down)), first, tuple(more))
+        """Build a condition from (component, state) pairs. A component may appear several times."""
+        primary: dict[str, str] = {}
+        extra: list[tuple[str, str]] = []
+        for name, state in states:
+            if name not in primary:
+                primary[name] = state
+            elif state == DEAD or (name, state) not in (*primary.items(), *extra):
+                extra.append((name, state))
+        return cls(tuple(dict.fromkeys(down)), primary, tuple(extra))
 
     @property
     def every(self) -> tuple[tuple[str, str], ...]:
-        """Each state of each part."""
+        """All (component, state) pairs."""
         return (*self.states.items(), *self.more)
 
     def that_are(self, *states: str) -> set[str]:
-        """Gives the parts that are in one of some states."""
-        return {name for name, what in self.every if what in states}
+        """Return the components that have any of these states."""
+        return {name for name, state in self.every if state in states}
 
     def dead_voters(self, group: str) -> tuple[str, ...]:
-        """Gives names for the voters of a group that have no machine."""
+        """Return placeholder names for a group's voters that have no machine."""
         count = self.every.count((group, DEAD))
         return (DEAD,) if count == 1 else tuple(f"{DEAD}-{number + 1}" for number in range(count))
 
     def joined(self, other: Condition) -> Condition:
-        """Gives both; where both count dead voters, or say why one etcd has no vote, this one counts."""
-        own = {_about(*one) for one in self.every}
-        rest = (one for one in other.every if _about(*one) not in own)
-        both = Condition.of((*self.down, *other.down), (*self.every, *rest))
-        return replace(both, unconfirmed=self.unconfirmed | other.unconfirmed.difference(self.states))
+        """Combine two conditions. This one takes precedence for dead voter counts and conflicting etcd states."""
+        keys = {_about(*pair) for pair in self.every}
+        additional = (pair for pair in other.every if _about(*pair) not in keys)
+        merged = Condition.of((*self.down, *other.down), (*self.every, *additional))
+        return replace(merged, unconfirmed=self.unconfirmed | other.unconfirmed.difference(self.states))
 
 
 def _about(name: str, state: str) -> tuple[str, str]:
-    """Gives the same for states that exclude each other."""
+    """Return a key that is equal for mutually exclusive states of a component."""
     return name, ETCD if state in _OF_ETCD else state
 
 
 def costs(told: Condition, group: RaftGroup) -> set[str]:
-    """Gives what a group does not have: all that is down, and the parts whose state takes their vote in it."""
-    without = {name for name, what in told.every if group.engine in STATES[what].engines}
-    return {*told.down, *without - {group.name}}
+    """Return the components that are down, or whose state costs them their vote in a group."""
+    non_voting = {name for name, state in told.every if group.engine in STATES[state].engines}
+    return {*told.down, *non_voting - {group.name}}
 
 
 def found(findings: Iterable[Finding], topology: Topology) -> Condition:
-    """Gives how the parts of a design stood by the facts of which no line shows an end; of the rest nothing is said."""
-    words = {one.fault: word for word, one in STATES.items() if one.alone}
-    words |= {FAULTS["lost-log"]: "diskless", FAULTS["vault-ended"]: "no-vault"}
+    """Return the condition that the unresolved findings imply for the components of a topology."""
+    state_by_fault = {impairment.fault: state for state, impairment in STATES.items() if impairment.alone}
+    state_by_fault |= {FAULTS["lost-log"]: "diskless", FAULTS["vault-ended"]: "no-vault"}
     down = []
     states = {}
-    lasting = [_placed(one, topology) for one in findings if one.end is None]
-    for one in lasting:
-        if one.component not in topology:
+    unresolved = [_placed(finding, topology) for finding in findings if finding.end is None]
+    for finding in unresolved:
+        if finding.component not in topology:
             continue
-        fault = fault_of(one)
-        if fault in words or one.state is State.SEALED:  # whatever keeps it sealed
-            word = words.get(fault, "sealed") if fault else "sealed"
-            states[_about(one.component, word)] = word
-        elif one.state in (State.DOWN, State.UNREACHABLE):
-            down.append(one.component)
-    ids = {member for one in lasting for member in one.dead_voters}
-    dead = [(group.name, DEAD) for group in topology.raft_groups if group.engine == ETCD for _ in ids]
-    condition = Condition.of(down, (*((name, word) for (name, _), word in states.items()), *dead))
-    risky = (one for one in lasting if (fault := fault_of(one)) and fault.advice.destructive)
-    return replace(condition, unconfirmed=frozenset(one.component for one in risky if not one.corroborated))
+        fault = fault_of(finding)
+        if fault in state_by_fault or finding.state is State.SEALED:  # sealed for any reason
+            state = state_by_fault.get(fault, "sealed") if fault else "sealed"
+            states[_about(finding.component, state)] = state
+        elif finding.state in (State.DOWN, State.UNREACHABLE):
+            down.append(finding.component)
+    dead_ids = {member for finding in unresolved for member in finding.dead_voters}
+    dead = [(group.name, DEAD) for group in topology.raft_groups if group.engine == ETCD for _ in dead_ids]
+    condition = Condition.of(down, (*((name, state) for (name, _), state in states.items()), *dead))
+    risky = (finding for finding in unresolved if (fault := fault_of(finding)) and fault.advice.destructive)
+    return replace(
+        condition, unconfirmed=frozenset(finding.component for finding in risky if not finding.corroborated)
+    )
 
 
 def doubts_of(findings: Iterable[Finding], topology: Topology) -> Iterator[str]:
-    """Gives what `found` has guessed, or could not count."""
-    look = "`kubectl get pods -A -o wide`"
-    for one in (one for one in findings if one.end is None):
-        if (placed := _placed(one, topology)) is not one:
+    """Describe the findings that `infer_condition_from_findings` assigned by guessing or left out."""
+    command = "`kubectl get pods -A -o wide`"
+    for finding in (finding for finding in findings if finding.end is None):
+        if (placed := _placed(finding, topology)) is not finding:
             guess = f"assuming {placed.component} from its ordinal"
-            yield f"the node of {one.component} is unknown, {guess}; check with {look}"
-        elif one.fault == "vaults-ended":
-            yield f"not counted: {one.text}; find their nodes with {look} and name each with --state NAME=no-vault"
+            yield f"the node of {finding.component} is unknown, {guess}; check with {command}"
+        elif finding.fault == "vaults-ended":
+            yield (
+                f"not counted: {finding.text}; find their nodes with "
+                f"{command} and name each with --state NAME=no-vault"
+            )
 
 
 def _placed(one: Finding, topology: Topology) -> Finding:
-    """Gives a fact about a pod of Vault that is sealed or ended as one about a machine: its vote is gone, wherever."""
+    """Assign a sealed or exited Vault pod to a machine by its ordinal. Its vote is lost wherever it really runs."""
     if one.component in topology or not (one.state is State.SEALED or one.fault == "vault-ended"):
         return one
     voters = (name for group in topology.raft_groups if group.engine == VAULT for name in group.voters)
-    machine = next((name for number, name in enumerate(voters) if one.component.endswith(f"-{number}")), None)
+    machine = next(
+        (name for ordinal, name in enumerate(voters) if one.component.endswith(f"-{ordinal}")), None
+    )
     return replace(one, component=machine) if machine else one
 
 
 def watched(observed: Timeline, topology: Topology) -> Condition:
-    """Gives how the parts of a cluster that somebody watched stood at the end.
+    """Return the condition of a cluster at the end of a recording.
 
-    A raft group that does not serve is down by itself only where none of its voters is away or sealed.
+    A Raft group that is not serving is listed as down only if no unavailable voter explains it.
     """
     end = observed.horizon - 1e-6
-    machines = tuple(one.name for one in topology.machines if observed.state_at(one.name, end) in _AWAY)
-    led = (now := observed.state_at("etcd", end)) is not None and now.serving
-    idle = (State.DOWN, State.UNREACHABLE, State.DEGRADED, *[State.NO_LEADER] * led)
-    of_etcd = dict.fromkeys(_left(observed, topology, "etcd", idle), "idle-etcd")
-    lately = {one.component for one in observed.events if one.kind == "etcd-back" and one.time > end - LOOP_S}
-    of_etcd |= dict.fromkeys((*away_at_the_end(observed, "etcd"), *sorted(lately & {*of_etcd})), "no-etcd")
+    down_machines = tuple(
+        machine.name for machine in topology.machines if observed.state_at(machine.name, end) in _AWAY
+    )
+    group_state = observed.state_at("etcd", end)
+    etcd_serving = group_state is not None and group_state.serving
+    idle_states = (State.DOWN, State.UNREACHABLE, State.DEGRADED, *[State.NO_LEADER] * etcd_serving)
+    etcd_states = dict.fromkeys(_left(observed, topology, "etcd", idle_states), "idle-etcd")
+    restarted = {
+        event.component
+        for event in observed.events
+        if event.kind == "etcd-back" and event.time > end - LOOP_S
+    }
+    etcd_states |= dict.fromkeys(
+        (*away_at_the_end(observed, "etcd"), *sorted(restarted & {*etcd_states})), "no-etcd"
+    )
     without_pod = _left(observed, topology, "vault", (State.DOWN, State.UNREACHABLE))
-    for state, ends in (("learner", "voter"), ("removed", "member")):
-        of_etcd |= dict.fromkeys(so_at_the_end(observed, state, ends), state)
+    for state, end_event in (("learner", "voter"), ("removed", "member")):
+        etcd_states |= dict.fromkeys(so_at_the_end(observed, state, end_event), state)
     kinds = [event.kind for event in observed.events]
-    said = (
+    states = (
         *((name, "nospace") for name in so_at_the_end(observed, "alarm", "disarm")),
         *[("etcd", DEAD)] * (kinds.count("dead-voter") - kinds.count("live-voters")),
-        *of_etcd.items(),
+        *etcd_states.items(),
         *((name, "sealed") for name in sealed_at_the_end(observed) if name not in without_pod),
         *((name, "no-vault") for name in without_pod),
         *((name, "no-kubelet") for name in away_at_the_end(observed, "kubelet")),
     )
-    # Who is no voter stays none while its machine is away.
-    known = Condition.of(machines, (one for one in said if one[0] not in machines or one[1] in _NO_VOTERS))
-    groups = tuple(
-        one.name
-        for one in topology.raft_groups
-        if (now := observed.state_at(one.name, end)) is not None
-        and not now.serving
-        and costs(known, one).isdisjoint(one.voters)
-        and one.name not in known.states
+    # A learner or removed member stays a non-voter while its machine is down.
+    applicable = ((name, state) for name, state in states if name not in down_machines or state in _NO_VOTERS)
+    condition = Condition.of(down_machines, applicable)
+    down_groups = tuple(
+        group.name
+        for group in topology.raft_groups
+        if (group_state := observed.state_at(group.name, end)) is not None
+        and not group_state.serving
+        and costs(condition, group).isdisjoint(group.voters)
+        and group.name not in condition.states
     )
-    return replace(known, down=(*machines, *groups))
+    return replace(condition, down=(*down_machines, *down_groups))
 
 
 def _left(observed: Timeline, topology: Topology, sort: Sort, states: Collection[State]) -> list[str]:
-    """Gives the machines whose part of a sort was in one of some states at the end, for more than a missed question."""
-    found = []
+    """Return the machines whose service ended the recording in one of `states`, for longer than one lost probe."""
+    names = []
     for machine in topology.machines:
-        lane = [one for one in observed.parts if one.component == Part.of(sort, machine.name).name]
-        last = list(takewhile(lambda one: one.state in states, reversed(lane)))
-        if last and last[0].end >= observed.horizon - BLIP_S and sum(one.length for one in last) > BLIP_S:
-            found.append(machine.name)
-    return found
+        intervals = [
+            interval for interval in observed.parts if interval.component == Part.of(sort, machine.name).name
+        ]
+        trailing = list(takewhile(lambda interval: interval.state in states, reversed(intervals)))
+        if (
+            trailing
+            and trailing[0].end >= observed.horizon - BLIP_S
+            and sum(interval.length for interval in trailing) > BLIP_S
+        ):
+            names.append(machine.name)
+    return names
 
 
 def advised(told: Condition, topology: Topology) -> tuple[tuple[dict[str, Any], ...], tuple[Advice, ...]]:
-    """Gives what to do about parts that run and are not well, and the advice for each raft group."""
+    """Return the advice for each impaired component, and the advice for each Raft group."""
     groups = tuple(_of_group(told, topology, group) for group in topology.raft_groups)
-    stuck = any(not one.now.serving for one in groups if one.now.group.engine == ETCD)
-    parts = []
-    for name, what in dict.fromkeys(told.every):
-        advice = advice_for(STATES[what].fault, name, topology, confirmed=name not in told.unconfirmed)
-        if stuck and what in _NEED_A_QUORUM:
+    etcd_down = any(
+        not group_advice.now.serving for group_advice in groups if group_advice.now.group.engine == ETCD
+    )
+    component_advice = []
+    for name, state in dict.fromkeys(told.every):
+        advice = advice_for(STATES[state].fault, name, topology, confirmed=name not in told.unconfirmed)
+        if etcd_down and state in _NEED_A_QUORUM:
             advice["do"] = f"only when etcd has a quorum again: {advice['do']}"
-        parts.append(advice)
-    return tuple(parts), groups
+        component_advice.append(advice)
+    return tuple(component_advice), groups
 
 
 def to_wake(told: Condition, topology: Topology, groups: Iterable[Advice]) -> tuple[Wake, ...]:
-    """Gives who is needed for it; `groups` is what `advised` gives."""
-    unwell = sorted({name for name, what in told.every if what != "sealed"})
-    return whom_to_wake(topology, groups, down=told.down, sealed=told.that_are("sealed"), unwell=unwell)
+    """Return the people to page. `groups` is the Raft group advice from `advise_on_condition`."""
+    impaired = sorted({name for name, state in told.every if state != "sealed"})
+    return whom_to_wake(topology, groups, down=told.down, sealed=told.that_are("sealed"), unwell=impaired)
 
 
 def _of_group(told: Condition, topology: Topology, group: RaftGroup) -> Advice:
-    # Who is no voter any more counts for no quorum: the last one of three is a group of one, and serves.
-    others = told.that_are(*_NO_VOTERS) if group.engine == ETCD else set()
-    voters = tuple(name for name in group.voters if name not in others) or group.voters
+    # Non-voters do not count towards quorum: the last voter of three forms a group of one, which serves.
+    non_voters = told.that_are(*_NO_VOTERS) if group.engine == ETCD else set()
+    voters = tuple(name for name in group.voters if name not in non_voters) or group.voters
     dead = told.dead_voters(group.name)
     for name in dead:
         topology = topology.with_component(replace(topology.machine(voters[0]), name=name, address=""))
     topology = topology.with_component(replace(group, voters=(*voters, *dead)))
-    advice = next(one for one in advise(topology, {*costs(told, group), *dead}) if one.group == group.name)
-    for_good = {*told.that_are("diskless"), *dead}
+    advice = next(
+        candidate
+        for candidate in advise(topology, {*costs(told, group), *dead})
+        if candidate.group == group.name
+    )
+    permanently_lost = {*told.that_are("diskless"), *dead}
 
-    def helps(action: Action) -> bool:
-        """Who runs is not brought back, nor data that are gone: what to do about a state is said by itself."""
+    def is_applicable(action: Action) -> bool:
+        """Exclude bringing back a running machine or lost data. Impaired states get their own advice."""
         if action.kind == "rebuild":
-            away = for_good | {name for name, cause in advice.now.lost.items() if cause in told.down}
-            return len(set(advice.now.group.voters) - away) < advice.now.group.quorum
-        if action.kind == "bring-back" and action.component in for_good:
+            unavailable = permanently_lost | {
+                name for name, cause in advice.now.lost.items() if cause in told.down
+            }
+            return len(set(advice.now.group.voters) - unavailable) < advice.now.group.quorum
+        if action.kind == "bring-back" and action.component in permanently_lost:
             return False
         return action.component in told.down or advice.now.lost.get(action.component) in told.down
 
     full = group.engine == ETCD and bool(told.that_are("nospace"))
-    return replace(advice, actions=tuple(filter(helps, advice.actions)), full=full)
+    return replace(advice, actions=tuple(filter(is_applicable, advice.actions)), full=full)

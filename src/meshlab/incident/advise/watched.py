@@ -18,70 +18,78 @@ from meshlab.model import Interval, Timeline, Topology
 
 
 def document(found: Explanation, observed: Timeline, topology: Topology) -> dict[str, Any]:
-    """Gives the causes for JSON, each with the samples that speak for it and against it."""
-    causes = [_cause(one, found, observed, topology) for one in found.causes if one.fault]
-    causes += [_named(one, observed) for one in found.named]
-    causes.sort(key=lambda one: -one["probability"])
+    """Return the ranked causes for JSON, each with the samples that support and contradict it."""
+    causes = [_cause(cause, found, observed, topology) for cause in found.causes if cause.fault]
+    causes += [_named(cause, observed) for cause in found.named]
+    causes.sort(key=lambda cause: -cause["probability"])
     best = causes[0] if causes and (found.known or found.first_named) else None
-    row, where = (FAULTS[best["kind"]], best["components"][0]) if best else (None, "")
+    fault, component = (FAULTS[best["kind"]], best["components"][0]) if best else (None, "")
     return {
         "causes": causes,
         "none_of_these": found.none_of_these,
-        "nothing_failed": sum(one.probability for one in found.causes if one.fault is None),
+        "nothing_failed": sum(cause.probability for cause in found.causes if cause.fault is None),
         "decide_by": _deciding(causes, topology) if best else [],
-        "advice": [advice_for(row, where, topology)] if row else [],
+        "advice": [advice_for(fault, component, topology)] if fault else [],
         "quiet": found.first_deviation is None and not found.named,
     }
 
 
 def _deciding(causes: Sequence[dict[str, Any]], topology: Topology) -> list[dict[str, Any]]:
-    """Gives what to look at where the first is not sure, or looks like another: where that other would show."""
+    """Return commands that distinguish the top cause from a look-alike, or from the runner-up if it is uncertain."""
     best, *others = causes
-    alike = [one for one in candidates(topology) if one.name in best["alike"][:1]]
-    rivals = [(one.name, word_of(one, topology), one.components[0]) for one in alike]
+    alike = [rival for rival in candidates(topology) if rival.name in best["alike"][:1]]
+    rivals = [(rival.name, word_of(rival, topology), rival.components[0]) for rival in alike]
     if best["probability"] < SURE:
-        rivals += [(one["name"], one["kind"], one["components"][0]) for one in others[:1]]
-    own = command_for(FAULTS[best["kind"]], best["components"][0], topology)
+        rivals += [(rival["name"], rival["kind"], rival["components"][0]) for rival in others[:1]]
+    best_command = command_for(FAULTS[best["kind"]], best["components"][0], topology)
     return [
         {
             "between": [best["name"], name],
-            "command": "; ".join(dict.fromkeys((own, command_for(FAULTS[kind], where, topology)))),
+            "command": "; ".join(
+                dict.fromkeys((best_command, command_for(FAULTS[kind], component, topology)))
+            ),
         }
-        for name, kind, where in rivals
+        for name, kind, component in rivals
     ]
 
 
 def _cause(cause: Cause, found: Explanation, observed: Timeline, topology: Topology) -> dict[str, Any]:
-    """Gives a fault that was simulated; where a line names its reason, that is the cause, and the fault follows."""
+    """Serialize a simulated fault. If a log names its reason, that becomes the cause and the fault its effect."""
     kinds = kinds_of(cause, topology)
-    told = [one for one in found.deviations if cause.why.tells(one)]
-    said = {
+    explained = [deviation for deviation in found.deviations if cause.why.tells(deviation)]
+    entry = {
         **cause.to_dict(),
         "kind": kinds[0],
         "kinds": kinds,
         "at": _instant(cause.fault.at if cause.fault else None, observed),
-        "chain": _chain(cause, kinds, [one for one in told if observed.of(one.component)], topology),
-        "for": _lines(told),
+        "chain": _chain(
+            cause, kinds, [deviation for deviation in explained if observed.of(deviation.component)], topology
+        ),
+        "for": _lines(explained),
         "against": [
-            *(cited_line(place, one.text) for one in found.beside for place in one.proof[:1]),
-            *_lines(one for one in found.deviations if one not in told),
+            *(cited_line(location, other.text) for other in found.beside for location in other.proof[:1]),
+            *_lines(deviation for deviation in found.deviations if deviation not in explained),
         ],
     }
     if cause.behind is None:
-        return said
-    reason, (first, *rest) = _named(cause.behind, observed), said["chain"]
-    return said | {
+        return entry
+    reason = _named(cause.behind, observed)
+    first, *rest = entry["chain"]
+    return entry | {
         **{key: reason[key] for key in ("kind", "name")},
-        "components": list(dict.fromkeys((*reason["components"], *said["components"]))),
+        "components": list(dict.fromkeys((*reason["components"], *entry["components"]))),
         "kinds": [reason["kind"], *kinds],
         "chain": [*reason["chain"], first | {"caused_by": reason["kind"]}, *rest],
-        "for": [*reason["for"], *said["for"]],
+        "for": [*reason["for"], *entry["for"]],
     }
 
 
 def _named(one: Named, observed: Timeline) -> dict[str, Any]:
     chain = [{"kind": one.kind, "components": list(one.components), "caused_by": None}]
-    chain += [{"kind": kind, "components": of.split("--"), "caused_by": one.kind} for kind, of in one.follows]
+    chain += [
+        {"kind": kind, "components": component.split("--"), "caused_by": one.kind}
+        for kind, component in one.follows
+    ]
     return {
         "kind": one.kind,
         "kinds": [one.kind],
@@ -90,7 +98,7 @@ def _named(one: Named, observed: Timeline) -> dict[str, Any]:
         "probability": one.probability,
         "at": _instant(one.at, observed),
         "chain": chain,
-        "for": [cited_line(place, one.text) for place in one.proof[:MOST_PROOF]],
+        "for": [cited_line(location, one.text) for location in one.proof[:MOST_PROOF]],
         "against": [],
         "alike": [],
     }
@@ -103,37 +111,42 @@ def _instant(time: float | None, observed: Timeline) -> str | None:
 def _chain(
     cause: Cause, kinds: Sequence[str], told: Sequence[Interval], topology: Topology
 ) -> list[dict[str, Any]]:
-    """Gives the faults and what followed from each.
+    """Return the faults and the effects of each.
 
-    The second of two is taken to follow from the first where both are on one machine. What neither brings about alone
-    came with the second.
+    The second of two faults is assumed to follow from the first if they share a machine. An effect that neither
+    explains alone is attributed to the second.
     """
     parts = cause.parts or (cause,)
-    on = [machines_of(one.fault, topology) for one in parts]
+    machines = [machines_of(part.fault, topology) for part in parts]
     chain: list[dict[str, Any]] = [
         {
             "kind": kind,
-            "components": list(one.components),
-            "caused_by": kinds[0] if number and on[0] & on[number] else None,
+            "components": list(part.components),
+            "caused_by": kinds[0] if index and machines[0] & machines[index] else None,
         }
-        for number, (one, kind) in enumerate(zip(parts, kinds, strict=True))
+        for index, (part, kind) in enumerate(zip(parts, kinds, strict=True))
     ]
-    followed: dict[tuple[str, str], str] = {}
-    for one in told:
-        if one.component not in cause.components:
-            by = next(
-                (kind for part, kind in zip(parts, kinds, strict=True) if part.why.tells(one)), kinds[-1]
+    effects: dict[tuple[str, str], str] = {}
+    for deviation in told:
+        if deviation.component not in cause.components:
+            cause_kind = next(
+                (kind for part, kind in zip(parts, kinds, strict=True) if part.why.tells(deviation)),
+                kinds[-1],
             )
-            followed.setdefault((str(one.state), one.component), by)
+            effects.setdefault((str(deviation.state), deviation.component), cause_kind)
     return chain + [
-        {"kind": state, "components": [name], "caused_by": by} for (state, name), by in followed.items()
+        {"kind": state, "components": [name], "caused_by": cause_kind}
+        for (state, name), cause_kind in effects.items()
     ]
 
 
 def _lines(deviations: Iterable[Interval]) -> list[dict[str, Any]]:
-    """Gives the first samples that showed trouble, by file and line."""
+    """Cite the first sample of each deviation."""
     return [
-        cited_line(place, f"{one.component} {one.state}" + (f": {one.cause}" if one.cause else ""))
-        for one in deviations
-        for place in one.evidence[:1]
+        cited_line(
+            location,
+            f"{deviation.component} {deviation.state}" + (f": {deviation.cause}" if deviation.cause else ""),
+        )
+        for deviation in deviations
+        for location in deviation.evidence[:1]
     ][:MOST_PROOF]

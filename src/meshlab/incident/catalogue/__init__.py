@@ -1,1 +1,4 @@
-"""The fault catalogue: what each fault is called, what follows from it and how to fix it."""
+"""The fault catalogue: the signatures, consequences and fixes of each known fault.
+
+Start with `interface` for the entry format and `table` for loading and matching.
+"""

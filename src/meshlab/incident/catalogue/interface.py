@@ -10,7 +10,7 @@ CAUSE = 0.9
 LIKELY = 0.5
 SIGN = 0.1
 PRIORS = {"cause": CAUSE, "intermediate": LIKELY, "symptom": SIGN}
-"""By role, how often a detected fault is the root cause. Estimates that order faults which explain the same."""
+"""The estimated probability, by role, that a fault is the root cause. It orders faults with equal evidence."""
 SEVERITIES = ("critical", "major", "minor")
 LEVELS = ("debug", "info", "notice", "warning", "error", "critical")
 BURST_GAP_S = 600.0
@@ -46,7 +46,7 @@ class Signature:
 
 @dataclass(frozen=True)
 class Advice:
-    """What to do, why, and what to avoid. `destructive` erases data or retires hardware."""
+    """The recommended action, its reason and the actions to avoid. `destructive` erases data or retires hardware."""
 
     do: str
     why: str = ""

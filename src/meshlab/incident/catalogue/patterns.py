@@ -14,7 +14,8 @@ from meshlab.incident.catalogue.interface import Signature
 
 MAX_INSTRUCTIONS = 1_000
 """The largest compiled pattern; it bounds the cost per byte of log."""
-_PROBE_BYTES, _PROBE_CPU_S = 100_000, 0.05
+_PROBE_BYTES = 100_000
+_PROBE_CPU_S = 0.05
 """An ordinary pattern scans the probe in under a millisecond."""
 
 
@@ -69,7 +70,7 @@ def _probe() -> bytes:
 
 def any_of(patterns: Iterable[str]) -> Any:
     """Compile one expression that matches wherever any of the patterns does."""
-    return re2.compile(encoded("|".join(f"(?m:{one})" for one in patterns)), _options(capture=False))
+    return re2.compile(encoded("|".join(f"(?m:{pattern})" for pattern in patterns)), _options(capture=False))
 
 
 def pattern_set(patterns: Iterable[str]) -> Any:
@@ -100,10 +101,12 @@ def group_names(signature: Signature) -> set[str]:
 
 def captures(signature: Signature, text: bytes) -> dict[str, str]:
     """Return the named groups that a signature captures in a text."""
-    found = (compiled(one).search(text) for one in required(signature) if compiled(one).groupindex)
+    matches = (
+        compiled(pattern).search(text) for pattern in required(signature) if compiled(pattern).groupindex
+    )
     return {
         _text(name): _text(value)
-        for match in found
+        for match in matches
         if match
         for name, value in match.groupdict().items()
         if value

@@ -69,29 +69,34 @@ class RuleReader:
         self.problems.append(Problem(self.file, line, column, message, hint))
 
     def _unknown(self, parent: Any, key: str, what: str, name: str, known: Collection[str]) -> None:
-        near = near_names(name, known)
+        suggestions = near_names(name, known)
         listed = f"use one of: {', '.join(sorted(known))}" if len(known) < 25 else "see docs/faults.md"
         self.report(
-            parent, key, f"unknown {what} {name[:70]!r}", f"did you mean {near[0]!r}?" if near else listed
+            parent,
+            key,
+            f"unknown {what} {name[:70]!r}",
+            f"did you mean {suggestions[0]!r}?" if suggestions else listed,
         )
 
     def _build(self, cls: Any, parent: Any, key: str | int, **values: Any) -> Any:
         """Build a dataclass from a map whose keys are its field names; return None after a problem."""
         node = parent[key]
-        before = len(self.problems)
-        known = {one.name.replace("_", "-"): one for one in fields(cls) if one.name not in values}
+        problem_count = len(self.problems)
+        field_by_key = {
+            field.name.replace("_", "-"): field for field in fields(cls) if field.name not in values
+        }
         if not isinstance(node, dict):
-            self.report(parent, key, "expected a map", f"its keys are {', '.join(known)}")
+            self.report(parent, key, "expected a map", f"its keys are {', '.join(field_by_key)}")
             return None
         for name in node:
-            if name in known:
-                values[known[name].name] = self._value(str(known[name].type), node, name)
+            if name in field_by_key:
+                values[field_by_key[name].name] = self._value(str(field_by_key[name].type), node, name)
             else:
-                self._unknown(node, name, "key", name, known)
-        for name, one in known.items():
-            if one.default is MISSING and not node.get(name):
+                self._unknown(node, name, "key", name, field_by_key)
+        for name, field in field_by_key.items():
+            if field.default is MISSING and not node.get(name):
                 self.report(parent, key, f"{name!r} is required")
-        return cls(**values) if len(self.problems) == before else None
+        return cls(**values) if len(self.problems) == problem_count else None
 
     def _value(self, annotation: str, node: Any, key: str) -> Any:
         value = node[key]
@@ -120,13 +125,13 @@ class RuleReader:
         """Check patterns, examples, templates and references; `known` holds all fault ids and kinds."""
         for name, fault in self.faults.items():
             node = self.document[name]
-            before = len(self.problems)
+            problem_count = len(self.problems)
             if not fault.signatures and not fault.group:
                 self.report(self.document, name, f"rule {name!r} has no signatures, so it can never match")
             for key in _SIGNATURE_LISTS:
                 for index, signature in enumerate(getattr(fault, key)):
                     self._verify_signature(signature, node[key], index, events)
-            if len(self.problems) == before:
+            if len(self.problems) == problem_count:
                 self._verify_templates(fault, node)
             for key, others in (("leads-to", fault.leads_to), ("explained-by", fault.explained_by)):
                 for other in (other for other in others if other not in known):
@@ -136,7 +141,7 @@ class RuleReader:
         self, signature: Signature, parent: Any, index: int, events: Collection[str]
     ) -> None:
         node = parent[index]
-        before = len(self.problems)
+        problem_count = len(self.problems)
         if not (patterns.required(signature) or signature.event):
             self.report(parent, index, "a signature needs 'error', 'operation' or 'event'")
         if not signature.matches:
@@ -150,7 +155,7 @@ class RuleReader:
             except ValueError as error:
                 hint = "use RE2 syntax, without lookaround, backreferences or long counted repeats"
                 self.report(node, key, f"invalid {key!r} pattern: {error}", hint)
-        if len(self.problems) > before:
+        if len(self.problems) > problem_count:
             return
         # Whether a line is an `event` depends on its parser, so its text alone cannot exclude it.
         for key in ("matches",) if signature.event else ("matches", "ignores"):
@@ -190,7 +195,7 @@ class RuleReader:
 
 
 def fault_to_dict(fault: Fault) -> dict[str, Any]:
-    """Return what ranking and advice need of a fault, in the form of a rule file."""
+    """Return the fields of a fault that ranking and advice need, in rule file format."""
     data = asdict(
         fault,
         dict_factory=lambda pairs: {

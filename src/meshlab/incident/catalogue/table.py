@@ -16,9 +16,9 @@ from meshlab.model.errors import InputError, Problem
 from meshlab.model.spec import data_file
 
 GROUPS = ("etcd", "vault", "talos", "kubernetes", "machines", "network", "chains", "harmless")
-"""The built-in files. Among equally specific signatures the earlier one claims a line."""
+"""The built-in files. Among equally specific signatures, the earlier one wins."""
 MAX_SIGNATURES = 500
-"""The most signatures in a user's rules."""
+"""The maximum number of signatures in a user's rules."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -51,22 +51,29 @@ class Catalogue:
 
     def __init__(self, entries: Mapping[str, Fault]) -> None:
         self.entries = dict(entries)
-        self.faults = {name: one for name, one in entries.items() if one.role != "harmless"}
+        self.faults = {name: fault for name, fault in entries.items() if fault.role != "harmless"}
         self.matchers = sorted(_matchers(entries.values()), key=_precedence)
-        self.events = sorted({event for one in self.matchers for event in one.signature.event})
+        self.events = sorted({event for matcher in self.matchers for event in matcher.signature.event})
 
     @cached_property
     def prefilters(self) -> list[Any]:
-        """Expressions that find candidate lines. User patterns are apart, so they cannot slow the built-in ones."""
+        """Expressions that find candidate lines. User patterns are separate, so they cannot slow built-in ones."""
         groups: dict[bool, list[str]] = {}
-        for one in (one for one in self.matchers if not one.signature.event):
-            groups.setdefault(bool(one.fault.group), []).append(patterns.required(one.signature)[0])
+        for matcher in (matcher for matcher in self.matchers if not matcher.signature.event):
+            groups.setdefault(bool(matcher.fault.group), []).append(patterns.required(matcher.signature)[0])
         return [patterns.any_of(dict.fromkeys(group)) for group in groups.values()]
 
     @cached_property
     def _patterns(self) -> list[str]:
-        signatures = [one.signature for one in self.matchers]
-        return sorted({text for one in signatures for text in (one.operation, one.error, one.unless) if text})
+        signatures = [matcher.signature for matcher in self.matchers]
+        return sorted(
+            {
+                text
+                for signature in signatures
+                for text in (signature.operation, signature.error, signature.unless)
+                if text
+            }
+        )
 
     @cached_property
     def _set(self) -> Any:
@@ -79,33 +86,34 @@ class Catalogue:
     def classify(
         self, text: bytes, program: str = "", event: str = "", level: str = "", file: str = ""
     ) -> list[Matcher]:
-        """Return the one fault or harmless signature that claims a record, and any that it closes or confirms."""
+        """Return the best fault or harmless matcher for a record, and any recovery or confirmation matchers."""
         key = frozenset(self._set.Match(text) or ()), event
         if key not in self._by_hits:
-            found = {self._patterns[index] for index in key[0]}
+            hits = {self._patterns[index] for index in key[0]}
             self._by_hits[key] = [
-                one
-                for one in self.matchers
-                if found.issuperset(patterns.required(one.signature)) and one.signature.unless not in found
-                if not one.signature.event or event in one.signature.event
+                matcher
+                for matcher in self.matchers
+                if hits.issuperset(patterns.required(matcher.signature))
+                and matcher.signature.unless not in hits
+                if not matcher.signature.event or event in matcher.signature.event
             ]
-        accepted = [one for one in self._by_hits[key] if one.accepts(program, event, level, file)]
-        claims = [one for one in accepted if one.role in ("fault", "harmless")]
-        if claims and claims[0].role == "harmless":
-            return claims[:1]
-        return [*claims[:1], *(one for one in accepted if one not in claims)]
+        accepted = [matcher for matcher in self._by_hits[key] if matcher.accepts(program, event, level, file)]
+        primary = [matcher for matcher in accepted if matcher.role in ("fault", "harmless")]
+        if primary and primary[0].role == "harmless":
+            return primary[:1]
+        return [*primary[:1], *(matcher for matcher in accepted if matcher not in primary)]
 
     def is_harmless(self, text: str, program: str = "") -> bool:
         """Return whether a line is a known harmless message."""
-        return any(one.role == "harmless" for one in self.classify(patterns.encoded(text), program))
+        return any(matcher.role == "harmless" for matcher in self.classify(patterns.encoded(text), program))
 
 
 def _matchers(entries: Iterable[Fault]) -> Iterator[Matcher]:
     for fault in entries:
         role = "harmless" if fault.role == "harmless" else "fault"
-        yield from (Matcher(fault, one, role) for one in fault.signatures)
-        yield from (Matcher(fault, one, "recovery") for one in fault.recovery)
-        yield from (Matcher(fault, one, "confirmation") for one in fault.confirmation)
+        yield from (Matcher(fault, signature, role) for signature in fault.signatures)
+        yield from (Matcher(fault, signature, "recovery") for signature in fault.recovery)
+        yield from (Matcher(fault, signature, "confirmation") for signature in fault.confirmation)
 
 
 def _precedence(one: Matcher) -> tuple[bool, bool, float]:
@@ -122,8 +130,10 @@ def _built_in() -> Catalogue:
 
 BUILT_IN = _built_in()
 FAULTS = BUILT_IN.faults
-"""The built-in faults by id. For a finding use `fault_of`, which also knows user rules."""
-SIMULATED_AS = {one.scenario[0].partition(":")[0]: one.id for one in FAULTS.values() if one.names_scenario}
+"""The built-in faults by id. For a finding use `get_fault_definition`, which also covers user rules."""
+SIMULATED_AS = {
+    fault.scenario[0].partition(":")[0]: fault.id for fault in FAULTS.values() if fault.names_scenario
+}
 """The fault id that each kind of simulator fault is reported as."""
 
 
@@ -161,7 +171,7 @@ def load_catalogue(rules: str | Path | Iterable[str | Path] | None = None) -> Ca
     entries = BUILT_IN.entries | added
     defined = dict.fromkeys(BUILT_IN.entries, "the built-in catalogue")
     for reader in readers:
-        reader.verify(KINDS, {*KINDS, *entries, *(one.kind for one in entries.values())})
+        reader.verify(KINDS, {*KINDS, *entries, *(entry.kind for entry in entries.values())})
         for name in reader.faults:
             if defined.setdefault(name, reader.file) != reader.file:
                 reader.report(reader.document, name, f"rule {name!r} is already defined in {defined[name]}")
@@ -179,7 +189,9 @@ def _rule_files(path: Path) -> list[Path]:
         raise InputError.single(path, "no such rule file or directory")
     if not path.is_dir():
         return [path]
-    files = sorted(one for one in path.iterdir() if one.suffix in (".yaml", ".yml") and one.name[0] != ".")
+    files = sorted(
+        file for file in path.iterdir() if file.suffix in (".yaml", ".yml") and file.name[0] != "."
+    )
     if not files:
         raise InputError.single(path, "contains no rule files", "add a *.yaml file; see docs/faults.md")
     return files

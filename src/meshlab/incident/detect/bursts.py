@@ -35,7 +35,7 @@ class RowBurst(list[Row]):
 
     @property
     def transient(self) -> bool:
-        """Whether it recovered, and is not known to have lasted `RESTART_S`."""
+        """Whether it recovered, and is not known to have lasted `NORMAL_RESTART_S`."""
         first = next((row for row in self if row.dated), self[0])
         last = self[-1] if self.lapsed or not self.recovery else self.recovery
         return self.recovery is not None and not gap(first, last)[0] >= RESTART_S
@@ -43,7 +43,9 @@ class RowBurst(list[Row]):
     @property
     def open_end(self) -> Moment | None:
         """The end of a lasting state: its last row if it lapsed, else its recovery, else None."""
-        return span(self)[1] if self.lapsed else moment(self.recovery) if self.recovery else None
+        if self.lapsed:
+            return span(self)[1]
+        return moment(self.recovery) if self.recovery else None
 
 
 def grouped(items: Iterable[Item], key: Callable[[Item], Key]) -> dict[Key, list[Item]]:
@@ -55,34 +57,37 @@ def grouped(items: Iterable[Item], key: Callable[[Item], Key]) -> dict[Key, list
 
 
 def split(rows: Iterable[Row], silence: float = BURST_GAP_S, until: Sequence[str] = ()) -> list[RowBurst]:
-    """Split chronological rows after `silence` seconds without one, and at each row whose kind is in `until`.
+    """Split chronological rows at gaps longer than `max_gap_s`, and at each row whose kind is in `until`.
 
     An undated row joins the latest burst, unless it follows that burst's recovery in the same file.
     """
-    found: list[RowBurst] = []
+    result: list[RowBurst] = []
     for row in rows:
-        ended = found[-1].recovery if found else None
+        recovery = result[-1].recovery if result else None
         if row.kind in until:
-            if found and not ended:
-                found[-1].recovery, found[-1].lapsed = row, gap(found[-1][-1], row)[0] > silence
+            if result and not recovery:
+                result[-1].recovery = row
+                result[-1].lapsed = gap(result[-1][-1], row)[0] > silence
         elif (
-            not found
-            or gap(found[-1][-1], row)[0] > silence
-            or (ended and (row.dated or row.source == ended.source))
+            not result
+            or gap(result[-1][-1], row)[0] > silence
+            or (recovery and (row.dated or row.source == recovery.source))
         ):
-            found.append(RowBurst([row]))
+            result.append(RowBurst([row]))
         else:
-            found[-1].append(row)
-    for burst in found[:-1]:
+            result[-1].append(row)
+    for burst in result[:-1]:
         burst.lapsed |= burst.recovery is None
-    return found
+    return result
 
 
 def bursts(
     rows: Iterable[Row], key: Callable[[Row], Key], silence: float = BURST_GAP_S, until: Sequence[str] = ()
 ) -> list[tuple[Key, RowBurst]]:
-    """Group rows by key and `split` each group."""
-    return [(name, burst) for name, own in grouped(rows, key).items() for burst in split(own, silence, until)]
+    """Group rows by key and split each group into bursts."""
+    return [
+        (name, burst) for name, group in grouped(rows, key).items() for burst in split(group, silence, until)
+    ]
 
 
 def subject(row: Row) -> str:
@@ -108,8 +113,8 @@ def concurrent(states: Iterable[RowBurst]) -> list[list[RowBurst]]:
     by_outcome = grouped(states, lambda rows: rows.open_end is None).values()
     return [
         group
-        for own in by_outcome
-        for group in overlapping(own, lambda rows: (rows[0].t_lo, (rows.open_end or UNKNOWN)[1]))
+        for same_outcome in by_outcome
+        for group in overlapping(same_outcome, lambda rows: (rows[0].t_lo, (rows.open_end or UNKNOWN)[1]))
     ]
 
 
@@ -135,5 +140,6 @@ def finding(
     end = burst.open_end if fault.persistent or burst.recovery else last
     state = None if fault.state == "none" else State(fault.state)
     proof = places([*filter(None, cited), *rows])
-    made = Finding(fault.kind, component, text, start, end, state, proof, fault.id * (fault.id != fault.kind))
-    return replace(made, recovery=burst.recovery.evidence if burst.recovery else "", **fields)
+    fault_id = fault.id if fault.id != fault.kind else ""
+    result = Finding(fault.kind, component, text, start, end, state, proof, fault_id)
+    return replace(result, recovery=burst.recovery.evidence if burst.recovery else "", **fields)

@@ -114,8 +114,8 @@ class Capture:
     @cached_property
     def nodes_healthy(self) -> bool:
         """Whether node or service status was captured, and everything except workloads passes."""
-        stated = any(check.kind in ("node", "machine", "service") for check in self.checks)
-        return stated and all(check.kind in ("pod", *_CONTROLLER_CHECKS) for check in self.failing)
+        has_status = any(check.kind in ("node", "machine", "service") for check in self.checks)
+        return has_status and all(check.kind in ("pod", *_CONTROLLER_CHECKS) for check in self.failing)
 
     @property
     def passing(self) -> bool:
@@ -173,7 +173,7 @@ def capture_state(
     starting = {pod for pod in snapshot.of("Pod") if _is_starting(pod, at)}
     rolling_out = {_controller(snapshot, pod) for pod in starting}
     failed_copies = grouped(
-        (one for one in snapshot.superseded if one.health.state == "down"), lambda one: one.key
+        (copy for copy in snapshot.superseded if copy.health.state == "down"), lambda copy: copy.key
     )
     checks = []
     undecided = []
@@ -184,17 +184,27 @@ def capture_state(
             undecided.append(record)
         else:
             checks.append(_check(record, health, failed_copies.get(record.key, ()), evidence))
-    checks.sort(key=lambda one: (one.kind in _CONTROLLER_CHECKS, one.kind, one.name, one.namespace, one.node))
+    checks.sort(
+        key=lambda check: (
+            check.kind in _CONTROLLER_CHECKS,
+            check.kind,
+            check.name,
+            check.namespace,
+            check.node,
+        )
+    )
 
     ready = (node.condition("Ready") for node in snapshot.of("Node") if node.health.state == "up")
-    heartbeats = filter(None, (_plausible(unix_time(one.get("lastHeartbeatTime"))) for one in ready))
+    heartbeats = filter(
+        None, (_plausible(unix_time(condition.get("lastHeartbeatTime"))) for condition in ready)
+    )
     checked_at = snapshot.at or max(heartbeats, default=at)
     return Capture(tuple(checks), at, checked_at, snapshot, scope_of(snapshot, not_read, undecided))
 
 
 def _checked_records(snapshot: Snapshot) -> Iterator[Record]:
     """Yield one record for each object whose state bears on the cluster's current health."""
-    disconnected = {one.node for one in snapshot.of("OmniMachine") if one.health.state == "down"}
+    disconnected = {machine.node for machine in snapshot.of("OmniMachine") if machine.health.state == "down"}
     for record in snapshot:
         stale = record.kind == "TalosMachine" and record.name in disconnected
         if record.kind in CHECK_KINDS and not stale and not _is_irrelevant(record):
@@ -205,8 +215,8 @@ def _is_irrelevant(record: Record) -> bool:
     health = record.health
     if record.kind == "Pod":
         # Failed pods stay in the API until they are garbage collected, often for months.
-        of_job = record.owner is not None and record.owner[0] == "Job"
-        return record.status.get("phase") == "Failed" or (of_job and health.state == "down")
+        owned_by_job = record.owner is not None and record.owner[0] == "Job"
+        return record.status.get("phase") == "Failed" or (owned_by_job and health.state == "down")
     if record.kind == "TalosService":
         # An extension service without its optional configuration waits indefinitely.
         unconfigured = record.name.startswith("ext-") and health.reason == "Waiting"
@@ -218,7 +228,9 @@ def _is_irrelevant(record: Record) -> bool:
 
 
 def _is_starting(pod: Record, at: float) -> bool:
-    restarted = any(one.get("restartCount") for one in mappings(pod.status.get("containerStatuses")))
+    restarted = any(
+        container.get("restartCount") for container in mappings(pod.status.get("containerStatuses"))
+    )
     since = pod.health.since
     return pod.health.reason in _STARTING and not restarted and since is not None and at - since < STARTING_S
 
@@ -259,12 +271,14 @@ def _controller(snapshot: Snapshot, pod: Record) -> Key | None:
 
 def unreported(capture: Capture, found: Sequence[Finding], evidence: Evidence) -> Iterator[Finding]:
     """Yield a symptom for each failing check that no finding cites, unless its node or its pods account for it."""
-    cited = {place for one in found if fault_of(one) for place in one.proof}
+    cited = {location for reported in found if fault_of(reported) for location in reported.proof}
     pods = (check.record for check in capture.failing if check.kind == "pod" and check.record)
     with_failing_pods = {_controller(capture.snapshot, pod) for pod in pods}
     for check in capture.failing:
-        follows = check.status == "NodeNotReady" or (check.record and check.record.key in with_failing_pods)
-        if cited.isdisjoint(check.proofs) and not follows:
+        is_consequence = check.status == "NodeNotReady" or (
+            check.record and check.record.key in with_failing_pods
+        )
+        if cited.isdisjoint(check.proofs) and not is_consequence:
             yield _symptom(check, capture.at, evidence)
 
 

@@ -16,20 +16,25 @@ from meshlab.model.units import duration
 def expired(evidence: Evidence) -> Iterator[Finding]:
     """Certificates rejected as expired, checked against the clock of the node that rejects them."""
     rejected = (row for row in rejections(evidence, "after") if not row.keys.get("remote"))
-    off = {row.component: by for row in evidence.of("clock") if (by := ahead(row)) and by >= OFF_S}
+    skew_by_machine = {
+        row.component: skew_s for row in evidence.of("clock") if (skew_s := ahead(row)) and skew_s >= OFF_S
+    }
     for (machine, limit), rows in bursts(rejected, lambda row: (subject(row), str(row.keys["limit"]))):
-        late = -max(map(to_limit, rows))
-        end = full(limit)
-        when = f"{day(end.seconds)}, {clock(end.seconds)}" if end else limit
-        text = f"a certificate expired on {when}: {machine or 'a program'} rejected it {duration(late)} later"
-        if off.get(machine, late) > late:
-            text += f"; but its clock is {duration(off[machine])} ahead, so it may still be valid"
+        overdue_s = -max(map(to_limit, rows))
+        expiry = full(limit)
+        expiry_text = f"{day(expiry.seconds)}, {clock(expiry.seconds)}" if expiry else limit
+        text = (
+            f"a certificate expired on {expiry_text}: "
+            f"{machine or 'a program'} rejected it {duration(overdue_s)} later"
+        )
+        if skew_by_machine.get(machine, overdue_s) > overdue_s:
+            text += f"; but its clock is {duration(skew_by_machine[machine])} ahead, so it may still be valid"
         program = failing_program(rows[0])
         yield finding("certificate", machine, text, rows, details={"program": program} if program else {})
 
 
 def shown(evidence: Evidence) -> Iterator[Finding]:
-    """A certificate that others refuse, known only from who shows it: why, the log of the others says.
+    """Detect a rejected certificate from the log of the node that presents it. Only its peers log the reason.
 
     ``remote error: tls: bad certificate`` is the alert that the other end sent (crypto/tls, alert.go).
     """

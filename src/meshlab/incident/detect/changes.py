@@ -1,4 +1,4 @@
-"""What changed: deploys, configuration, upgrades, members and instances, all in one lane beside what went wrong."""
+"""Detect changes to the cluster: deployments, configuration, upgrades, etcd membership and instances."""
 
 from __future__ import annotations
 
@@ -12,23 +12,23 @@ from meshlab.incident.detect.interface import Evidence, Finding, places
 from meshlab.incident.detect.machines import instances
 
 LANE = "changes"
-"""The component that all changes stand with: whoever asks what changed looks at one place."""
+"""The pseudo-component under which all changes are listed."""
 LONGEST = 240
 
 
 def lane(evidence: Evidence) -> Iterator[Finding]:
-    """Everything that somebody or something changed, once each.
+    """Yield each change once, without treating it as a cause.
 
-    Most incidents begin with a change, often hours before. This says which there were, and blames none of them.
+    Most incidents begin with a change, often hours earlier.
     """
-    for read in (_said, _instances, _members, _upgrades):
-        yield from read(evidence)
+    for detect in (_said, _instances, _members, _upgrades):
+        yield from detect(evidence)
 
 
 def _said(evidence: Evidence) -> Iterator[Finding]:
-    """Gives what one line tells: changes in logs and audits, objects that were deleted, commands that change something.
+    """Yield the changes that a single line reports: log and audit entries, deletions and mutating commands.
 
-    What a group of instances decided is told with what it did.
+    Auto Scaling decisions are reported with the instance that they affect.
     """
     changed = (
         row
@@ -37,9 +37,9 @@ def _said(evidence: Evidence) -> Iterator[Finding]:
         if (row.kind != "step" or row.keys.get("became") == "done") and row.actor != "autoscaling"
     )
     for _, rows in bursts(changed, lambda row: (row.component, row.actor, row.keys.get("event") or row.text)):
-        where = rows[0].component
+        component = rows[0].component
         text = rows[0].text
-        text = text if where in ("", rows[0].actor) or where in text else f"{where}: {text}"
+        text = text if component in ("", rows[0].actor) or component in text else f"{component}: {text}"
         count = len({(row.t_lo, row.text) if row.dated else (row.source, row.line) for row in rows})
         yield finding(
             "change", LANE, short(text, LONGEST) + (f" ({times(count)})" if count > 1 else ""), rows
@@ -47,9 +47,9 @@ def _said(evidence: Evidence) -> Iterator[Finding]:
 
 
 def _instances(evidence: Evidence) -> Iterator[Finding]:
-    for end in instances.ends(evidence):
-        _, text = instances.who(evidence, end)
-        yield finding("change", LANE, first_clause(text), end.rows)
+    for shutdown in instances.ends(evidence):
+        _, text = instances.who(evidence, shutdown)
+        yield finding("change", LANE, first_clause(text), shutdown.rows)
     for name, rows in bursts(instances.launches(evidence), subject):
         actor = next((str(row.keys["actor"]) for row in rows if row.keys.get("actor")), "")
         group = next((f" for the group {row.keys['group']}" for row in rows if row.keys.get("group")), "")
@@ -59,25 +59,27 @@ def _instances(evidence: Evidence) -> Iterator[Finding]:
 
 def _members(evidence: Evidence) -> Iterator[Finding]:
     for rule in (members.changed, members.removed_alive):
-        for one in rule(evidence):
-            yield Finding("change", LANE, first_clause(one.text), one.start, one.start, None, one.proof)
+        for change in rule(evidence):
+            yield Finding(
+                "change", LANE, first_clause(change.text), change.start, change.start, None, change.proof
+            )
 
 
 def _upgrades(evidence: Evidence) -> Iterator[Finding]:
-    """Gives programs that say another version than before: it changed between the two lines.
+    """Yield a change wherever a program logs a different version than before.
 
-    Where versions come and go, several programs say theirs under one name.
+    Alternating versions are ignored, because they come from several programs that share a name.
     """
-    stated = (
+    version_rows = (
         row for row in evidence.of("started", "booted", "state") if row.dated and row.keys.get("version")
     )
-    for (where, actor), rows in grouped(stated, lambda row: (row.component, row.actor)).items():
+    for (component, actor), rows in grouped(version_rows, lambda row: (row.component, row.actor)).items():
         versions = [(str(row.keys["version"]), row) for row in rows]
         changed = [pair for pair in pairwise(versions) if pair[0][0] != pair[1][0]]
         if len(changed) == len({version for version, _ in versions}) - 1:
             for (old, before), (new, after) in changed:
-                what = {"kernel": "the kernel"}.get(actor, actor) or "it"
-                what += "" if where in ("", actor) else f" on {where}"
-                text = f"{what} went from version {old} to {new}"
-                between = (before.t_lo, after.t_hi)
-                yield Finding("change", LANE, text, between, between, None, places([after, before]))
+                program = {"kernel": "the kernel"}.get(actor, actor) or "it"
+                program += "" if component in ("", actor) else f" on {component}"
+                text = f"{program} went from version {old} to {new}"
+                bounds = (before.t_lo, after.t_hi)
+                yield Finding("change", LANE, text, bounds, bounds, None, places([after, before]))

@@ -1,4 +1,4 @@
-"""Clocks that differ, were set, or make a good certificate look too new."""
+"""Detect clock skew, clock steps and certificates that are rejected as not yet valid."""
 
 from __future__ import annotations
 
@@ -13,65 +13,77 @@ from meshlab.incident.store.rows import Row
 from meshlab.model.units import duration
 
 HARMS_S = 30.0
-"""Leases and certificates bear less than this."""
+"""Leases and certificates tolerate skew below this."""
 OFF_S = 1.0
-"""A clock that is off by less troubles nothing: etcd warns from a second on, certificates go by the second."""
+"""Smaller skew is ignored: etcd warns from 1 s, and certificate validity has a resolution of 1 s."""
 YEAR_S = 365 * DAY_S
 
 
 def too_new(evidence: Evidence) -> Iterator[Finding]:
-    """A certificate that is refused as not valid yet: the clock of who refuses it is behind that of who made it.
+    """Detect certificates that are rejected because the verifier's clock is behind the issuer's.
 
-    Go says ``has expired or is not yet valid`` of both, and which it is only in the times behind it (crypto/x509). It
-    passes by itself when the clock that is behind has reached the first second of the certificate.
+    Go logs ``has expired or is not yet valid`` in both cases, and only the timestamps that follow distinguish
+    them (crypto/x509). The error clears when the slow clock reaches the start of the validity period.
     """
     for limit, rows in bursts(rejections(evidence, "before"), lambda row: str(row.keys["limit"])):
         machine = rows[0].component
-        mine = distinct(row for row in rows if row.component == machine)
-        behind = max(to_limit(row) for row in mine)
-        valid = full(limit)
-        if valid is None or behind <= 0:
+        machine_rows = distinct(row for row in rows if row.component == machine)
+        behind_s = max(to_limit(row) for row in machine_rows)
+        not_before = full(limit)
+        if not_before is None or behind_s <= 0:
             continue
-        own = full(str(mine[0].keys["now"]))
-        start = moment(mine[0])
+        local_time = full(str(machine_rows[0].keys["now"]))
+        start = moment(machine_rows[0])
         text = (
-            f"the clock of {machine} is at least {duration(behind)} behind that of a certificate's issuer: "
+            f"the clock of {machine} is at least {duration(behind_s)} behind that of a certificate's issuer: "
         )
-        if behind > YEAR_S:
+        if behind_s > YEAR_S:
             text = f"the clock of {machine} was not set: "
-        text += f"it rejected the certificate {times(len(mine))} as not valid before {clock(valid.seconds)}"
-        text += f", when its own clock read {clock(own.seconds)}" if own and behind < DAY_S else ""
+        text += (
+            f"it rejected the certificate {times(len(machine_rows))} "
+            f"as not valid before {clock(not_before.seconds)}"
+        )
+        text += (
+            f", when its own clock read {clock(local_time.seconds)}"
+            if local_time and behind_s < DAY_S
+            else ""
+        )
         text += "; the error clears at that time"
-        end = (start[0] + behind, start[1] + behind) if behind < DAY_S and mine[0].dated else None
-        yield finding("not-yet-valid", machine, text, rows, *mine, end=end)
+        end = (
+            (start[0] + behind_s, start[1] + behind_s) if behind_s < DAY_S and machine_rows[0].dated else None
+        )
+        yield finding("not-yet-valid", machine, text, rows, *machine_rows, end=end)
 
 
 def off(evidence: Evidence) -> Iterator[Finding]:
-    """Clocks that were held against another one and are off by a second or more."""
+    """Detect clocks that differ from a peer or a time server by at least `MIN_SKEW_S`."""
 
-    def clocks(row: Row) -> tuple[str, str]:
+    def get_compared_clocks(row: Row) -> tuple[str, str]:
         peer = row.keys.get("peer")
         server = row.keys.get("server") or "the time server's"
         return row.component, f"that of {evidence.name(peer)}" if peer else str(server)
 
     skewed = (row for row in evidence.of("clock") if abs(ahead(row)) >= OFF_S)
-    for (machine, than), rows in bursts(skewed, clocks):
+    for (machine, reference), rows in bursts(skewed, get_compared_clocks):
         worst = max(rows, key=lambda row: abs(ahead(row)))
-        way = "ahead of" if ahead(worst) > 0 else "behind"
-        text = f"the clock of {machine} is {duration(abs(ahead(worst)))} {way} {than}"
+        direction = "ahead of" if ahead(worst) > 0 else "behind"
+        text = f"the clock of {machine} is {duration(abs(ahead(worst)))} {direction} {reference}"
         fault = "clock-skew" if abs(ahead(worst)) >= HARMS_S else "small-skew"
         yield finding(fault, machine, text, rows, worst, end=rows.open_end)
 
 
 def was_set(evidence: Evidence) -> Iterator[Finding]:
-    """Clocks that were set by a second or more: what was stamped before and after does not fit together."""
+    """Detect clock steps of at least `MIN_SKEW_S`. Timestamps before and after a step are not comparable."""
     for row in distinct(evidence.of("clock-step")):
-        by = next((by for name in ("step", "offset") if (by := seconds(row.keys.get(name)))), 0.0)
-        if abs(by) >= OFF_S:
-            text = f"the clock of {row.component} was set {'forward' if by > 0 else 'back'} by {duration(abs(by))}"
+        step_s = seconds(row.keys.get("step")) or seconds(row.keys.get("offset")) or 0.0
+        if abs(step_s) >= OFF_S:
+            text = (
+                f"the clock of {row.component} was set "
+                f"{'forward' if step_s > 0 else 'back'} by {duration(abs(step_s))}"
+            )
             yield Finding("clock-step", row.component, text, moment(row), moment(row), None, places([row]))
-        elif way := str(row.keys.get("way") or ""):
-            text = f"the clock of {row.component} jumped {way.lower()} by an unknown amount"
+        elif direction := str(row.keys.get("way") or ""):
+            text = f"the clock of {row.component} jumped {direction.lower()} by an unknown amount"
             yield Finding("clock-step", row.component, text, moment(row), moment(row), None, places([row]))
 
 
@@ -81,16 +93,16 @@ def rejections(evidence: Evidence, way: str) -> list[Row]:
 
 
 def to_limit(row: Row) -> float:
-    """Gives the seconds from the clock of who refused a certificate to the end of its time that it met."""
+    """Return the violated validity limit of a certificate minus the verifier's time, or 0 if either is unknown."""
     now = full(str(row.keys.get("now")))
     limit = full(str(row.keys.get("limit")))
     return limit.seconds - now.seconds if now and limit else 0.0
 
 
 def ahead(row: Row) -> float:
-    """Gives by how much a clock was ahead of the one that it was held against."""
+    """Return how far a clock is ahead of its reference. The result is negative if it is behind."""
     for name in ("difference", "off", "clock-drift"):
-        if (by := seconds(row.keys.get(name))) is not None:
-            return by
-    missing = seconds(row.keys.get("offset")) or 0.0
-    return missing if row.keys.get("way") == "fast" else -missing
+        if (skew_s := seconds(row.keys.get(name))) is not None:
+            return skew_s
+    offset_s = seconds(row.keys.get("offset")) or 0.0
+    return offset_s if row.keys.get("way") == "fast" else -offset_s

@@ -1,4 +1,4 @@
-"""What the state at capture covers, and which unread parts could change it."""
+"""The scope of the state at capture, and the unread objects that could change the verdict."""
 
 from __future__ import annotations
 
@@ -77,23 +77,31 @@ class Scope:
 def scope_of(snapshot: Snapshot, not_read: Sequence[NotRead], undecided: Sequence[Record]) -> Scope:
     """Return the scope of a snapshot. `undecided` are the objects that are neither healthy nor failing."""
     gaps = [*_failed_reads(snapshot), *_missing_objects(snapshot), *_contradictions(snapshot)]
-    gaps += [f"{name} {why}" for name, why in not_read if _STATUS_REQUEST.search(why)]
+    gaps += [f"{name} {reason}" for name, reason in not_read if _STATUS_REQUEST.search(reason)]
     not_covered = list(_not_covered(snapshot))
 
     # A support bundle has just two Kubernetes lists. Any other archive may have lost whole namespaces.
     intact_lists = [read.source for read in snapshot.reads if read.complete and snapshot.covers("Node")]
-    for name, why in not_read:
+    for name, reason in not_read:
         if not _ARCHIVE.search(name):
             continue
         if any(file.startswith(f"{name}/") and file.endswith(BUNDLE_PODS) for file in intact_lists):
             not_covered.append(f"the unreadable part of {name}")
         else:
-            gaps.append(f"{name} {why}")
+            gaps.append(f"{name} {reason}")
 
     for kind, records in grouped(undecided, lambda record: record.kind).items():
-        text = f"{_PLURALS[kind]} that are starting or in an unknown state ({first([one.name for one in records])})"
-        lost = any(one.health.state == "unknown" and one.detail != Detail.REQUESTS for one in records)
-        (gaps if lost and kind in ("Node", "Pod") else not_covered).append(text)
+        text = (
+            f"{_PLURALS[kind]} that are starting or in an unknown state "
+            f"({first([record.name for record in records])})"
+        )
+        lost = any(
+            record.health.state == "unknown" and record.detail != Detail.REQUESTS for record in records
+        )
+        if lost and kind in ("Node", "Pod"):
+            gaps.append(text)
+        else:
+            not_covered.append(text)
 
     covered = tuple(_covered(snapshot, undecided))
     if gaps:
@@ -174,8 +182,8 @@ def _missing_objects(snapshot: Snapshot) -> Iterator[str]:
 def _contradictions(snapshot: Snapshot) -> Iterator[str]:
     """Describe failures that a more detailed record hides. Neither states when it was taken."""
     for record in snapshot.superseded:
-        kept = snapshot.find(*record.key)
-        if kept is None or record.kind not in _REQUIRED or kept.detail == record.detail:
+        preferred = snapshot.find(*record.key)
+        if preferred is None or record.kind not in _REQUIRED or preferred.detail == record.detail:
             continue
-        if record.health.state == "down" and kept.health.state == "up":
-            yield f"{record.kind} {record.name}: fails in {record.source} but not in {kept.source}"
+        if record.health.state == "down" and preferred.health.state == "up":
+            yield f"{record.kind} {record.name}: fails in {record.source} but not in {preferred.source}"

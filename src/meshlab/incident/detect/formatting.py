@@ -1,4 +1,4 @@
-"""How findings speak: names in a list, moments of a day, how often something was."""
+"""Format names, counts and times for the text of findings."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from meshlab.incident.store.rows import Row
 from meshlab.model.units import duration
 
 EXACT_S = 30.0
-"""A moment that is known less well than this is not named to the second."""
+"""A timestamp with a larger uncertainty is left out of the text."""
 
 
 def joined(names: Iterable[str]) -> str:
-    """Gives names as a sentence has them: ``a, b and c``."""
-    *most, last = list(names) or [""]
-    return f"{', '.join(most)} and {last}" if most else last
+    """Join names as ``a, b and c``."""
+    *leading, last = list(names) or [""]
+    return f"{', '.join(leading)} and {last}" if leading else last
 
 
 def times(count: int) -> str:
@@ -25,17 +25,17 @@ def times(count: int) -> str:
 
 
 def counted(count: int, what: str) -> str:
-    """Gives ``1 voter``, ``3 voters``."""
+    """Return a count with its noun, such as ``1 voter`` or ``3 voters``."""
     return f"{count} {what}{'' if count == 1 else 's'}"
 
 
 def clock(seconds: float) -> str:
-    """Gives the time of day in UTC, to the second."""
+    """Format Unix seconds as ``HH:MM:SS`` in UTC."""
     return f"{datetime.fromtimestamp(math.floor(seconds), UTC):%H:%M:%S}"
 
 
 def at(row: Row, word: str = "at") -> str:
-    """Gives when something was, as a sentence goes on with it: `` at 03:04:05Z``; nothing where that is not known."""
+    """Return a phrase such as `` at 03:04:05Z``, or "" if the time of the row is too uncertain."""
     return f" {word} {clock(row.time)}Z" if row.dated and row.uncertainty <= EXACT_S else ""
 
 
@@ -44,7 +44,7 @@ def day(seconds: float) -> str:
 
 
 def between(low: float, high: float) -> str:
-    """Gives how long something was, as exactly as it is known."""
+    """Format the bounds of a duration, as a single value if they are within 10 %."""
     low = max(low, 0.0)
     if high - low <= 0.1 * max(high, 0.1):
         return duration(round((low + high) / 2, 2))
@@ -59,7 +59,7 @@ def short(text: str, most: int = 300) -> str:
 
 
 def first(names: Sequence[str], most: int = 4) -> str:
-    """Gives the first of many names, and how many there are more."""
+    """Join up to `limit` names and count the rest."""
     return joined(names) if len(names) <= most else f"{', '.join(names[:most])} and {len(names) - most} more"
 
 

@@ -24,7 +24,7 @@ from meshlab.model import Topology
 from meshlab.model.states import State
 
 Moment = tuple[float, float]
-"""An instant as far as it is known: not before, not after (Unix seconds)."""
+"""The earliest and latest possible time of an instant, in Unix seconds."""
 UNKNOWN: Moment = (-math.inf, math.inf)
 COPY_S = 1.0
 """Talos writes one event to several logs, with timestamps up to this far apart."""
@@ -34,22 +34,22 @@ NOT_MESSAGES = ("command", "sample", "step")
 
 @dataclass(frozen=True)
 class Finding:
-    """A fact, with the lines that prove it.
+    """A fault, symptom or event, with the log lines that support it.
 
     Parameters
     ----------
     kind
-        What it is, in a word of `kinds.KINDS`.
+        One of `kinds.KINDS`.
     component
-        What it is about: a part of the topology, a pod, or a pair (``master-1--worker-2``).
+        A topology component, a pod, or a pair such as ``master-1--worker-2``.
     text
-        The fact in a sentence, with its numbers; it says nothing that the lines do not prove.
+        A one-sentence description. It claims only what the lines show.
     start, end
-        From when to when; an end of None: the evidence shows none.
+        When it began and ended. `end` is None if the evidence shows no end.
     state
-        How the component was in that time, where that is known.
+        The state of the component in that period, if known.
     proof
-        The lines, the most telling first: ``etcd-master-3.log:3``.
+        The supporting lines, such as ``etcd-master-3.log:3``, most relevant first.
     fault
         The catalogue id of its fault, if that differs from its kind.
     last
@@ -57,7 +57,7 @@ class Finding:
     count
         How often it was logged; 0 if that was not counted.
     recovery
-        The place of the line that shows recovery, if any.
+        The ``file:line`` that shows recovery, if any.
     corroborated
         Whether independent evidence confirms it. Destructive advice requires this.
     details
@@ -75,7 +75,7 @@ class Finding:
     proof: tuple[str, ...] = ()
     fault: str = ""
     dead_voters: tuple[str, ...] = ()
-    """The ids of those that it tells of which still count for etcd's quorum, and are no machine that runs."""
+    """The ids of etcd members in this finding that count towards quorum but have no running machine."""
     last: Moment = field(default=UNKNOWN, compare=False)
     count: int = 0
     recovery: str = ""
@@ -84,8 +84,11 @@ class Finding:
     definition: Fault | None = field(default=None, compare=False, repr=False)
 
     def to_dict(self) -> dict[str, Any]:
-        """Gives the finding for JSON: ``from`` and ``to`` are the earliest and the latest that it can have begun and
-        ended, ``began`` and ``ended`` the likeliest; what is not known, or not over, is None."""
+        """Serialize the finding for JSON.
+
+        ``from`` is the earliest possible start and ``to`` the latest possible end. ``began`` and ``ended`` are
+        the best estimates. Unknown times and open ends are None.
+        """
         optional = {
             "dead_voters": list(self.dead_voters),
             "last": _middle(self.last),
@@ -111,12 +114,12 @@ class Finding:
 
     @classmethod
     def from_dict(cls, data: Mapping[str, Any]) -> Finding:
-        """Gives the finding that `to_dict` wrote, to the microsecond.
+        """Parse the output of `to_dict`. Times are preserved to the microsecond.
 
         Raises
         ------
         KeyError, TypeError, ValueError
-            It is none.
+            The data is not a valid finding.
         """
         return cls(
             str(data["kind"]),
@@ -162,8 +165,8 @@ class Match(NamedTuple):
 def _around(middle: str | None, edge: str | None) -> Moment | None:
     if middle is None or edge is None:
         return None
-    at, other = (datetime.fromisoformat(one).timestamp() for one in (middle, edge))
-    return at - abs(other - at), at + abs(other - at)
+    middle_s, edge_s = (datetime.fromisoformat(text).timestamp() for text in (middle, edge))
+    return middle_s - abs(edge_s - middle_s), middle_s + abs(edge_s - middle_s)
 
 
 def _middle(of: Moment) -> str | None:
@@ -172,7 +175,10 @@ def _middle(of: Moment) -> str | None:
 
 @dataclass(frozen=True)
 class Evidence:
-    """All rows of note, in the order of time (what has none comes last), with the design and the names of its parts."""
+    """The input of all detectors: the notable rows, the topology and the component aliases.
+
+    Rows are in chronological order, with undated rows last.
+    """
 
     rows: tuple[Row, ...]
     topology: Topology
@@ -184,7 +190,7 @@ class Evidence:
     @cached_property
     def machines(self) -> Mapping[str, tuple[str, ...]]:
         """Each machine's aliases. This includes machines known only as the source of a system log."""
-        rows = (*self.rows, *(one.row for one in self.matches or ()))
+        rows = (*self.rows, *(match.row for match in self.matches or ()))
         logs = (row for row in rows if row.actor in ("kernel", "talos", "etcd", "systemd", "kubelet"))
         names = {row.component for row in logs if row.component not in ("", row.actor, row.keys.get("name"))}
         return {**dict.fromkeys(filter(self.names.named, sorted(names)), ()), **self.names.machines}
@@ -192,11 +198,11 @@ class Evidence:
     @cached_property
     def namespaces(self) -> Mapping[str, str]:
         """The namespace of each object whose name occurs in only one."""
-        seen: dict[str, set[str]] = defaultdict(set)
+        by_name: dict[str, set[str]] = defaultdict(set)
         for row in self.rows:
             if row.keys.get("namespace") and row.keys.get("name"):
-                seen[str(row.keys["name"])].add(str(row.keys["namespace"]))
-        return {name: found.pop() for name, found in seen.items() if len(found) == 1}
+                by_name[str(row.keys["name"])].add(str(row.keys["namespace"]))
+        return {name: candidates.pop() for name, candidates in by_name.items() if len(candidates) == 1}
 
     @cached_property
     def matched(self) -> tuple[Match, ...]:
@@ -213,13 +219,13 @@ class Evidence:
 
     def without(self, matches: Iterable[Match]) -> Evidence:
         """Return the evidence without the rows of some matches."""
-        hidden = {(one.row.source, line, one.row.kind) for one in matches for line in one.lines}
+        hidden = {(match.row.source, line, match.row.kind) for match in matches for line in match.lines}
         rows = tuple(row for row in self.rows if (row.source, row.line, row.kind) not in hidden)
         return Evidence(rows, self.topology, self.names, self.matched) if len(rows) < len(self.rows) else self
 
     @property
     def designed(self) -> bool:
-        """Whether somebody gave the topology; else it is put together of names and assumptions."""
+        """Whether the topology comes from a spec instead of being inferred from the evidence."""
         return bool(self.topology.machines) and self.topology.origin not in (ORIGIN, STANDS_IN)
 
     def of(self, *kinds: str, by: str = "") -> list[Row]:
@@ -231,26 +237,27 @@ class Evidence:
         return self._selections[kinds, by]
 
     def about(self, component: str) -> list[Row]:
-        """Gives the rows of one component, in the order of time."""
+        """Return the rows of one component in chronological order."""
         if component not in self._selections:
             self._selections[component] = [row for row in self.rows if row.component == component]
         return self._selections[component]
 
     def near(self, time: float, before: float, after: float, *kinds: str, by: str = "") -> list[Row]:
-        """Gives the rows of some kinds from so many seconds before a moment to so many after it, in that order."""
+        """Return the rows of some kinds from ``time - before_s`` to ``time + after_s``, in chronological order."""
         rows = self.of(*kinds, by=by)
         return rows[bisect_left(rows, time - before, key=_time) : bisect_right(rows, time + after, key=_time)]
 
     def around(self, burst: Iterable[Row], *kinds: str, by: str = "") -> list[Row]:
         """Return the rows of some kinds that are undated or within `BURST_GAP_S` of a burst."""
-        (start, end), rows = span(burst), self.of(*kinds, by=by)
+        start, end = span(burst)
+        rows = self.of(*kinds, by=by)
         if end is None:
             return rows
         dated = self.near(start[0], BURST_GAP_S, end[1] - start[0] + BURST_GAP_S, *kinds, by=by)
         return dated + rows[bisect_left(rows, math.inf, key=_time) :]
 
     def name(self, of: object) -> str:
-        """Gives the machine that goes by a name, an address or an id; what is not known stays as it is."""
+        """Resolve a hostname, address or id to a machine name. An unknown alias is returned unchanged."""
         return self.names.meant(str(of)).component or str(of)
 
 
@@ -259,30 +266,29 @@ def _time(row: Row) -> float:
 
 
 Rule = Callable[[Evidence], Iterable[Finding]]
-"""Gives what it finds; nothing where the evidence does not say it."""
+"""A function that yields the findings that the evidence supports."""
 
 
 UNNAMED = "a machine"
-"""One whose name no line says."""
+"""The placeholder for a machine that no log line names."""
 
 
 def machine_of(row: Row) -> str:
-    """Gives the machine that a line is of; where only the program is known that wrote it, there is no name for it."""
+    """Return the machine of a row, or `UNNAMED_MACHINE` if only the logging program is known."""
     return row.component if row.component not in ("", row.actor) else UNNAMED
 
 
 def moment(row: Row) -> Moment:
-    """Gives when a row was."""
     return row.t_lo, row.t_hi
 
 
 def distinct(rows: Iterable[Row]) -> list[Row]:
     """Drop repeated lines, and copies of a line in other logs of its node. The copy that names its node is kept."""
-    all_ = list(rows)
+    all_rows = list(rows)
     owners: dict[tuple[object, ...], set[str]] = defaultdict(set)
     previous: dict[tuple[str, str], Row] = {}
-    kept = set()
-    for row in sorted(all_, key=lambda row: (row.component == row.actor, row.t_lo)):
+    unique_ids = set()
+    for row in sorted(all_rows, key=lambda row: (row.component == row.actor, row.t_lo)):
         seen = owners[(row.t_lo, row.t_hi, row.text) if row.dated else (row.source, row.line)]
         if row.component in seen or (seen and row.component in ("", row.actor)):
             continue
@@ -290,31 +296,34 @@ def distinct(rows: Iterable[Row]) -> list[Row]:
         other = previous.get((row.component, row.text))
         if not (other and other.source != row.source and abs(row.time - other.time) < COPY_S):
             previous[row.component, row.text] = row
-            kept.add(id(row))
-    return [row for row in all_ if id(row) in kept]
+            unique_ids.add(id(row))
+    return [row for row in all_rows if id(row) in unique_ids]
 
 
 def as_said(rows: Iterable[Row]) -> list[Row]:
-    """Gives rows as they followed each other: what has no time stands after the line before it in its file."""
-    times: list[tuple[float, str, int, Row]] = []
+    """Sort rows by time, placing each undated row after the preceding line of its file."""
+    entries: list[tuple[float, str, int, Row]] = []
     time = -math.inf
     source = ""
     for row in sorted(rows, key=lambda row: (row.source, row.line)):
-        time = row.time if row.dated else time if row.source == source else -math.inf
+        if row.dated:
+            time = row.time
+        elif row.source != source:
+            time = -math.inf
         source = row.source
-        times.append((time, source, row.line, row))
-    return [one[3] for one in sorted(times, key=lambda one: one[:3])]
+        entries.append((time, source, row.line, row))
+    return [entry[3] for entry in sorted(entries, key=lambda entry: entry[:3])]
 
 
 def gap(one: Row, other: Row) -> Moment:
-    """Gives the least and the most seconds from one row to another; what one file says is measured by one clock."""
+    """Return the minimum and maximum seconds between two rows. The gap is exact within one file and clock."""
     if one.source == other.source and one.clock == other.clock:
         return other.time - one.time, other.time - one.time
     return other.t_lo - one.t_hi, other.t_hi - one.t_lo
 
 
 def span(rows: Iterable[Row]) -> tuple[Moment, Moment | None]:
-    """Gives when the first and the last of some rows were; unknown where none has a time."""
+    """Return the time bounds of the first and last dated rows, or ``(UNKNOWN_TIME, None)`` if there are none."""
     dated = [row for row in rows if row.dated]
     if not dated:
         return UNKNOWN, None
@@ -324,23 +333,23 @@ def span(rows: Iterable[Row]) -> tuple[Moment, Moment | None]:
 
 
 def lasted(rows: Iterable[Row]) -> tuple[Moment, Moment]:
-    """Gives from when to when something went on that each row, all of them dated, says the length of."""
+    """Return the start and end of the period that dated rows cover, including each row's duration."""
     rows = list(rows)
-    begun = min(rows, key=lambda row: row.time)
-    ended = max(rows, key=lambda row: row.time + row.took)
-    return (begun.t_lo, begun.t_hi), (ended.t_lo + ended.took, ended.t_hi + ended.took)
+    first = min(rows, key=lambda row: row.time)
+    last = max(rows, key=lambda row: row.time + row.took)
+    return (first.t_lo, first.t_hi), (last.t_lo + last.took, last.t_hi + last.took)
 
 
 def places(rows: Iterable[Row], most: int = 6) -> tuple[str, ...]:
     """Return the ``file:line`` of the first few rows. The latest row is always among them."""
     rows = list(rows)
-    found = tuple(dict.fromkeys(row.evidence for row in rows))[:most]
+    locations = tuple(dict.fromkeys(row.evidence for row in rows))[:most]
     latest = max((row for row in rows if row.dated), key=lambda row: row.time, default=None)
-    return found if latest is None or latest.evidence in found else (*found[:-1], latest.evidence)
+    return locations if latest is None or latest.evidence in locations else (*locations[:-1], latest.evidence)
 
 
 def cited_line(place: str, text: str = "") -> dict[str, Any]:
-    """Return a ``file:line`` and its text for JSON. The line is None if the place names only a file."""
+    """Return a ``file:line`` and its text for JSON. The line is None if the location names only a file."""
     file, _, number = place.rpartition(":")
     line = int(number) if number.isdecimal() else None
     return {"file": place if line is None else file, "line": line, "text": text}

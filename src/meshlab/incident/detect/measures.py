@@ -1,4 +1,4 @@
-"""What metrics say outright: of etcd, disks and Vault, and of machines and programs that Prometheus cannot read."""
+"""Detect symptoms in Prometheus metrics: etcd, disk and Vault problems, failed scrapes and false alerts."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ _STATES = {
     "nospace": State.DEGRADED,
     "throttled": State.DEGRADED,
 }
-"""Kinds of trouble that one series decides by itself, and how what it is of stands then."""
+"""The symptoms that a single series can show, and the component state that each implies."""
 
 
 def troubles(evidence: Evidence) -> Iterator[Finding]:
-    """Trouble that a metric measures: a gauge that says no leader, a sync of the disk that took half a second."""
+    """Detect symptoms that a metric shows directly, such as a missing leader or a slow fsync."""
     measured = (row for row in evidence.of(*_STATES, by="prometheus") if row.keys.get("metric"))
-    for (kind, component), own in grouped(measured, lambda row: (row.kind, row.component)).items():
-        dated = [row for row in own if row.dated]
-        for rows in overlapping(dated, lambda row: (row.time, row.time + row.took + BURST_GAP_S)) or [own]:
+    for (kind, component), group in grouped(measured, lambda row: (row.kind, row.component)).items():
+        dated = [row for row in group if row.dated]
+        for rows in overlapping(dated, lambda row: (row.time, row.time + row.took + BURST_GAP_S)) or [group]:
             start, end = lasted(rows) if dated else (UNKNOWN, None)
             fault = "full-disk" if kind == "nospace" else kind
             text = f"metrics show: {rows[0].text}"
@@ -36,44 +36,45 @@ def troubles(evidence: Evidence) -> Iterator[Finding]:
 
 
 def unread(evidence: Evidence) -> Iterator[Finding]:
-    """Machines of which Prometheus reads nothing any more, and programs of which it never read anything.
+    """Detect machines that Prometheus can no longer scrape, and jobs that it never scraped.
 
-    Of a machine that answered before, and of which then no target answers, something happened to the machine or the way
-    there. Where all targets of a job are away from the first sample on, while others of the same machines are read, it
-    is how Prometheus asks that is wrong: many programs offer their metrics on 127.0.0.1 only.
+    If all targets of a machine stop responding, the machine or the network path to it has failed. If a job is
+    down from the first sample while other jobs on the same machines work, the scrape configuration is wrong:
+    many programs serve metrics only on 127.0.0.1.
     """
     jobs = _scrapes(evidence)
-    up = [row for rows in jobs.values() for row in rows]
-    machines = grouped(up, subject)
-    read = {row.component for row in up if row.keys.get("high")}
+    scrapes = [row for rows in jobs.values() for row in rows]
+    machines = grouped(scrapes, subject)
+    scraped = {row.component for row in scrapes if row.keys.get("high")}
     for job, rows in sorted(jobs.items()):
-        places_ = {row.component for row in rows}
-        if job and not any(row.keys.get("high") for row in rows) and places_ & read:
+        job_machines = {row.component for row in rows}
+        if job and not any(row.keys.get("high") for row in rows) and job_machines & scraped:
             text = (
-                f"Prometheus never scraped {job} on {first(sorted(places_))}, although other jobs there work:"
+                f"Prometheus never scraped {job} on {first(sorted(job_machines))}, "
+                "although other jobs there work:"
             )
             text += f" check the scrape configuration; this does not show whether {job} is running"
             alerts = (row for row in evidence.of("unhealthy") if row.keys.get("alert") and job in row.text)
             yield finding("observation-gap", job, text, rows, *rows, *alerts, state=None)
-    gone = {name: rows for name, rows in machines.items() if name in read and _stopped(rows)}
-    if gone and len(gone) < len(machines):
-        rows = [row for name in gone for row in _last(gone[name]).values()]
-        text = f"all scrapes of {joined(sorted(gone))} fail, while other nodes are still scraped"
-        name = next(iter(gone)) if len(gone) == 1 else "machines"
+    unreachable = {name: rows for name, rows in machines.items() if name in scraped and _stopped(rows)}
+    if unreachable and len(unreachable) < len(machines):
+        rows = [row for name in unreachable for row in _last(unreachable[name]).values()]
+        text = f"all scrapes of {joined(sorted(unreachable))} fail, while other nodes are still scraped"
+        name = next(iter(unreachable)) if len(unreachable) == 1 else "machines"
         yield finding("machine-lost", name, text, rows, kind="unhealthy", state=State.UNREACHABLE)
 
 
 def false_alarms(evidence: Evidence) -> Iterator[Finding]:
-    """Alerts that say that something is away while Prometheus reads all of it: their expression is to be looked at.
+    """Detect alerts that report a job as down although all its targets are up.
 
-    A job under another name than the rule asks for, or an ``absent()`` over labels that nobody has, is enough
+    Typical causes are a wrong job name in the rule, or ``absent()`` over labels that no series has
     (prometheus-operator/prometheus-operator#1418, #1766).
     """
     targets = _scrapes(evidence)
     for row in evidence.of("unhealthy"):
         name = str(row.keys.get("alert", ""))
         job = str(row.keys.get("job", ""))
-        if _AWAY.search(name) and targets.get(job) and all(one.keys.get("low") for one in targets[job]):
+        if _AWAY.search(name) and targets.get(job) and all(target.keys.get("low") for target in targets[job]):
             text = f"the alert {name} fires although all {len(targets[job])} targets of {job} are up"
             yield finding(FALSE, job, f"{text}: check its expression", [row], row, *targets[job])
 
@@ -83,12 +84,11 @@ _AWAY = re.compile(r"Down|Insufficient|Absent|Missing|Unreachable|Disappeared")
 
 
 def _last(rows: list[Row]) -> Mapping[str, Row]:
-    """Gives the last that was seen of each target."""
     return {str(row.keys.get("target")): row for row in ordered(rows) if row.dated}
 
 
 def _stopped(rows: list[Row]) -> bool:
-    """Tells whether no target of a machine is read at the end, and more than one was."""
+    """Return whether a machine has several targets, and the latest scrape of each failed."""
     last = _last(rows)
     return len(last) > 1 and not any(row.keys.get("value") for row in last.values())
 

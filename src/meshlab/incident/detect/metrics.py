@@ -1,4 +1,4 @@
-"""Times in which nothing was measured: what was then is not known, and what counters still say of it."""
+"""Detect gaps in Prometheus metrics, and exclude metrics that mix several clusters."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from meshlab.model.units import duration
 from meshlab.prometheus.clusters import Sampled, is_infrastructure, mixed_clusters
 
 _ITS_OWN = ("up", "scrape_duration_seconds", "scrape_samples_scraped")
-"""Series that Prometheus writes by itself: they go on when nobody answers it."""
+"""Series that Prometheus generates itself. They continue when a scrape fails."""
 _SERVICES = {"etcd": "etcd", "apiserver": "kubernetes-api", "vault": "vault", "openbao": "vault"}
-"""The service that a metric is of, by how its name or that of its job begins."""
+"""The service that a metric belongs to, by the prefix of its name or job."""
 _COUNTS = {
     "etcd_server_leader_changes_seen_total": "the leader did not change",
     "etcd_server_proposals_failed_total": "no proposal failed",
@@ -28,16 +28,16 @@ _COUNTS = {
     "kube_pod_container_status_restarts_total": "no container restarted",
     "node_vmstat_oom_kill": "there was no OOM kill",
 }
-"""What it means that a counter is the same before and after."""
+"""The meaning of an unchanged value across a gap, by counter."""
 MANY = 6
-"""Where so many targets have a gap at one time it is one gap, and rather of who measures than of each."""
+"""Simultaneous gaps in this many targets are reported as one, because Prometheus is the likely cause."""
 PROVES = 2.0
-"""A process that begins anew soon counts one again: only a higher count shows that it is still the old one."""
+"""A restarted process soon counts to 1 again, so only a higher unchanged value rules out a restart."""
 
 
 @dataclass(frozen=True)
 class _Gap:
-    """A time without any sample from one target, and the series that say so."""
+    """A period without samples from one target, and the rows that show it."""
 
     target: str
     begin: float
@@ -46,7 +46,7 @@ class _Gap:
 
     @property
     def service(self) -> str:
-        """The service that was not measured; nothing where it is a machine, or several."""
+        """The affected service, or "" if the gap concerns a machine or several services."""
         services = {_service(row) for row in self.rows}
         return services.pop() if len(services) == 1 else ""
 
@@ -65,85 +65,87 @@ def without_mixed_clusters(rows: Sequence[Row]) -> tuple[tuple[Row, ...], list[s
     mixed = mixed_clusters(series)
     if mixed is None:
         return tuple(rows), []
-    kept = tuple(row for row in rows if not row.keys.keys() & {"series", "alert"})
+    remaining = tuple(row for row in rows if not row.keys.keys() & {"series", "alert"})
     hint = f"query them again for one value of {mixed.label}, or use `meshlab incident collect --selector`"
-    return kept, [f"metrics and alerts were not used: {mixed}; {hint}"]
+    return remaining, [f"metrics and alerts were not used: {mixed}; {hint}"]
 
 
 def unmeasured(evidence: Evidence) -> Iterator[Finding]:
-    """Times without any sample of a component: it was neither up nor down then, as far as anybody knows.
+    """Detect periods without samples, during which the state of a component is unknown.
 
-    An expression over a gap may make an alert of nothing (openshift/cluster-etcd-operator#673: ``absent()`` counted as
-    a change of leader). A counter goes on counting unseen: one with the same value before and after says that nothing
-    happened in between, unless it was so low that its process may have begun anew.
+    A gap can trigger a false alert (openshift/cluster-etcd-operator#673: ``absent()`` was counted as a leader
+    change). A counter with the same value before and after shows that nothing happened in between, unless the
+    value is so low that the process may have restarted.
     """
     sampled = (
         row for row in evidence.rows if row.dated and row.keys.get("metric") not in (None, "", *_ITS_OWN)
     )
-    measured = grouped(sampled, lambda row: str(row.keys.get("target", "")))
-    gaps = [gap for target, rows in measured.items() for gap in _gaps(target, rows)]
-    for component, alike in _by_component(evidence, measured, gaps):
-        begin = max(gap.begin for gap in alike)
-        end = min(gap.end for gap in alike)
-        rows = [row for gap in alike for row in gap.rows]
-        text = f"there are no samples of {component} from {clock(begin)}Z to {clock(end)}Z"
-        text += f": a gap in the data of {duration(round(end - begin))}, during which its state is unknown"
-        asked = _asked_in_vain(evidence, alike)
-        text += "; Prometheus was running, but its scrapes failed" if asked else ""
-        counted = (told for gap in alike for told in _counted(gap, measured[gap.target]))
-        text += "".join(f"; {told}" for told in dict.fromkeys(counted))
-        alerts = _alerts(evidence, alike, begin, end, everything=len(alike) == len(measured))
+    rows_by_target = grouped(sampled, lambda row: str(row.keys.get("target", "")))
+    gaps = [gap for target, rows in rows_by_target.items() for gap in _gaps(target, rows)]
+    for component, related in _by_component(evidence, rows_by_target, gaps):
+        start = max(gap.begin for gap in related)
+        end = min(gap.end for gap in related)
+        rows = [row for gap in related for row in gap.rows]
+        text = f"there are no samples of {component} from {clock(start)}Z to {clock(end)}Z"
+        text += f": a gap in the data of {duration(round(end - start))}, during which its state is unknown"
+        failed_scrapes = _asked_in_vain(evidence, related)
+        text += "; Prometheus was running, but its scrapes failed" if failed_scrapes else ""
+        counter_notes = (note for gap in related for note in _counted(gap, rows_by_target[gap.target]))
+        text += "".join(f"; {note}" for note in dict.fromkeys(counter_notes))
+        alerts = _alerts(evidence, related, start, end, everything=len(related) == len(rows_by_target))
         text += f"; alerts that fired on missing data: {first(values(alerts, 'alert'))}" if alerts else ""
-        unsure = max(row.uncertainty for row in rows)
-        since, until = ((time - unsure, time + unsure) for time in (begin, end))
+        uncertainty_s = max(row.uncertainty for row in rows)
+        since, until = ((time - uncertainty_s, time + uncertainty_s) for time in (start, end))
         yield Finding(
-            "observation-gap", component, text, since, until, None, places([*rows, *asked, *alerts])
+            "observation-gap", component, text, since, until, None, places([*rows, *failed_scrapes, *alerts])
         )
 
 
 def _gaps(target: str, rows: Sequence[Row]) -> Iterator[_Gap]:
-    """Gives the times in which no series of a target has a sample, where such a time is a gap for one of them.
+    """Yield the periods in which no series of a target has a sample, and at least one reports a gap.
 
-    What is computed (by convention it has a colon in its name) goes on for as long as the window that it is of.
+    Recording rules, which by convention have a colon in their name, keep producing values for the length of
+    their window. They are used only if there are no raw series.
     """
     missing = [row for row in rows if row.keys.get("missing_s")]
     if not missing:
         return
     samples = [row for row in rows if "value" in row.keys]
-    read = [row for row in samples if ":" not in str(row.keys["metric"])] or samples
-    seen = sorted((row.time, row.time + row.took) for row in read)
-    until = seen[0][1] if seen else 0.0
-    for begin, end in seen:
-        around = [row for row in missing if row.time <= until + 1 and row.time + row.took >= begin - 1]
-        if around and begin - until > MISSING * min(number(row, "step_s") for row in around):
-            yield _Gap(target, until, begin, around)
+    raw_samples = [row for row in samples if ":" not in str(row.keys["metric"])] or samples
+    periods = sorted((row.time, row.time + row.took) for row in raw_samples)
+    until = periods[0][1] if periods else 0.0
+    for start, end in periods:
+        spanning = [row for row in missing if row.time <= until + 1 and row.time + row.took >= start - 1]
+        if spanning and start - until > MISSING * min(number(row, "step_s") for row in spanning):
+            yield _Gap(target, until, start, spanning)
         until = max(until, end)
 
 
 def _service(row: Row) -> str:
     names = (str(row.keys["metric"]), str(row.keys.get("job", "")).removeprefix("kube-"))
-    return next((_SERVICES[begin] for name in names if (begin := name.partition("_")[0]) in _SERVICES), "")
+    prefixes = (name.partition("_")[0] for name in names)
+    return next((_SERVICES[prefix] for prefix in prefixes if prefix in _SERVICES), "")
 
 
 def _by_component(
     evidence: Evidence, measured: dict[str, list[Row]], gaps: Sequence[_Gap]
 ) -> Iterator[tuple[str, list[_Gap]]]:
-    """Gives gaps by what was not measured: a service where all that measure it have one, else single machines."""
+    """Group overlapping gaps that affect a whole service or many targets. Yield the others per machine."""
     targets: dict[str, set[str]] = defaultdict(set)
     for target, rows in measured.items():
         for row in rows:
             targets[_service(row)].add(target)
-    left = list(gaps)
-    while left:
-        gap = left.pop(0)
-        alike = [gap]
-        for one in left:
-            if one.service == gap.service and all(_overlap(one, other) for other in alike):
-                alike.append(one)
-        entire = gap.service and {one.target for one in alike} == targets[gap.service]
-        if entire or len(alike) >= MANY:
-            left = [one for one in left if one not in alike]
-            yield gap.service if entire else f"{len(alike)} targets", alike
+    remaining = list(gaps)
+    while remaining:
+        gap = remaining.pop(0)
+        related = [gap]
+        for candidate in remaining:
+            if candidate.service == gap.service and all(_overlap(candidate, other) for other in related):
+                related.append(candidate)
+        covers_service = gap.service and {candidate.target for candidate in related} == targets[gap.service]
+        if covers_service or len(related) >= MANY:
+            remaining = [candidate for candidate in remaining if candidate not in related]
+            yield gap.service if covers_service else f"{len(related)} targets", related
         else:
             yield evidence.name(gap.target) if gap.target else "prometheus", [gap]
 
@@ -153,7 +155,7 @@ def _overlap(one: _Gap, other: _Gap) -> bool:
 
 
 def _asked_in_vain(evidence: Evidence, gaps: Sequence[_Gap]) -> list[Row]:
-    """Gives what shows that Prometheus itself ran while it had no samples: it wrote that it got none."""
+    """Return the failed scrapes during the gaps. They show that Prometheus itself was running."""
     return [
         row
         for row in evidence.of("unhealthy")
@@ -163,11 +165,11 @@ def _asked_in_vain(evidence: Evidence, gaps: Sequence[_Gap]) -> list[Row]:
 
 
 def _counted(gap: _Gap, rows: Sequence[Row]) -> Iterator[str]:
-    """Says what counters tell of a time in which nobody read them."""
+    """Describe how each known counter changed across a gap."""
     for series in dict.fromkeys(row.keys["series"] for row in gap.rows):
-        told = [row for row in rows if row.keys["series"] == series and row.keys.get("value") is not None]
-        before = [row for row in told if row.time + row.took <= gap.begin + 1]
-        after = [row for row in told if row.time >= gap.end - 1]
+        samples = [row for row in rows if row.keys["series"] == series and row.keys.get("value") is not None]
+        before = [row for row in samples if row.time + row.took <= gap.begin + 1]
+        after = [row for row in samples if row.time >= gap.end - 1]
         if not (before and after):
             continue
         name = str(before[-1].keys["metric"])
@@ -186,7 +188,7 @@ def _counted(gap: _Gap, rows: Sequence[Row]) -> Iterator[str]:
 def _alerts(
     evidence: Evidence, gaps: Sequence[_Gap], begin: float, end: float, *, everything: bool
 ) -> list[Row]:
-    """Gives the alerts that began to fire in a gap, and are about what was not measured."""
+    """Return the alerts on the affected targets or service that started firing during a gap."""
     targets = {gap.target for gap in gaps}
     service = gaps[0].service
     return [

@@ -1,4 +1,4 @@
-"""What a watch saw, as the same facts that lines give: what answers say by themselves, and trouble that lasted."""
+"""Convert the events and unhealthy intervals of a recording into findings."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from meshlab.model.timeline import Span
 from meshlab.model.units import duration
 
 LASTING_S = 2.0
-"""What is over sooner may be a question or two that went unanswered."""
+"""A shorter interval may be just one or two lost probes."""
 STUCK_S = 30.0
-"""A learner is promoted sooner as a rule, and a chain node that follows has got on by then."""
+"""Within this time, a learner is normally promoted and a syncing chain node makes progress."""
 
 
 class _Said(NamedTuple):
-    """What answers say by themselves: the event that ends it, and the fact that it is once it has `lasted` seconds."""
+    """The finding that an event produces if `end_event` does not follow within `min_duration_s`."""
 
     ends: str
     kind: str
@@ -40,35 +40,42 @@ _SAID = {
     "disk-gone": _Said("disk-back", "hardware", "disk-lost"),
     "narrow": _Said("wide", "mtu", "mtu"),
 }
-"""By the kind of the event with which it begins (`changes`)."""
+"""Rules by the kind of the starting event (see `collect.observe.changes`)."""
 
 
 def facts(watch: Timeline, topology: Topology) -> tuple[Finding, ...]:
-    """Gives the facts of what was watched, on the clock of its epoch."""
+    """Return the findings of a recording, with its epoch added to their times."""
     return (*_said(watch), *_signs(watch, topology))
 
 
 def _said(watch: Timeline) -> Iterator[Finding]:
-    pairs = [set(one.component.split("--")) for one in watch.events if one.kind == "tunnel-down"]
-    for number, one in enumerate(watch.events):
-        if one.kind == "restart":
-            began = _moment(watch, one.span)
+    down_pairs = [set(event.component.split("--")) for event in watch.events if event.kind == "tunnel-down"]
+    for index, event in enumerate(watch.events):
+        if event.kind == "restart":
+            began = _moment(watch, event.span)
             yield Finding(
-                "booted", one.component, one.text, began, began, None, one.evidence, "machine-restarted"
+                "booted", event.component, event.text, began, began, None, event.evidence, "machine-restarted"
             )
-        if (said := _SAID.get(one.kind)) is None:
+        if (rule := _SAID.get(event.kind)) is None:
             continue
-        later = watch.events[number + 1 :]
-        end = next((e for e in later if (e.kind, e.component) == (said.ends, one.component)), None)
-        if (end.time if end else watch.horizon) - one.time >= said.lasted and _by_itself(one, watch, pairs):
-            over = _moment(watch, end.span) if end else None
-            began = _moment(watch, one.span)
-            proof = (*one.evidence, *(end.evidence if end else ()))
-            yield Finding(said.kind, one.component, one.text, began, over, said.state, proof, said.fault)
+        later = watch.events[index + 1 :]
+        end = next(
+            (other for other in later if (other.kind, other.component) == (rule.ends, event.component)), None
+        )
+        if (end.time if end else watch.horizon) - event.time >= rule.lasted and _by_itself(
+            event, watch, down_pairs
+        ):
+            ended = _moment(watch, end.span) if end else None
+            began = _moment(watch, event.span)
+            proof = (*event.evidence, *(end.evidence if end else ()))
+            yield Finding(rule.kind, event.component, event.text, began, ended, rule.state, proof, rule.fault)
 
 
 def _by_itself(one: Event, watch: Timeline, pairs: list[set[str]]) -> bool:
-    """Says whether the fault's name is true of it: only a machine that runs is removed alive, only one pair a pair."""
+    """Return whether an event is a fault in itself.
+
+    A removal counts only if the machine is running. A down tunnel counts only if it shares no machine with another.
+    """
     if one.kind == "removed":
         return watch.state_at(one.component, one.time) in (State.UP, State.DEGRADED)
     ends = set(one.component.split("--"))
@@ -77,40 +84,52 @@ def _by_itself(one: Event, watch: Timeline, pairs: list[set[str]]) -> bool:
 
 def _signs(watch: Timeline, topology: Topology) -> Iterator[Finding]:
     machines = {machine.name for machine in topology.machines}
-    chains = {one.name for one in topology.workloads if one.is_blockchain}
-    for one in watch.intervals:
-        if one.state is State.UP or one.length <= LASTING_S:
+    chains = {workload.name for workload in topology.workloads if workload.is_blockchain}
+    for interval in watch.intervals:
+        if interval.state is State.UP or interval.length <= LASTING_S:
             continue
         kind = "unhealthy"
         fault = ""
-        text = f"{one.component} is {one.state}" + (f": {one.cause}" if one.cause else "")
-        if one.component in machines and not one.state.serving:
+        text = f"{interval.component} is {interval.state}" + (f": {interval.cause}" if interval.cause else "")
+        if interval.component in machines and not interval.state.serving:
             kind = "stopped"
             fault = "machine-lost"
-        elif one.state in (State.NO_LEADER, State.NO_QUORUM):
+        elif interval.state in (State.NO_LEADER, State.NO_QUORUM):
             kind = "no-leader"
-        elif one.state is State.SEALED:
+        elif interval.state is State.SEALED:
             kind = "sealed"
-        elif one.state is State.DEGRADED and one.component in chains:
+        elif interval.state is State.DEGRADED and interval.component in chains:
             kind = "chain-stands"
-        elif _stands(one, watch):
+        elif _stands(interval, watch):
             kind = "chain-stands"
-            text = f"{one.component} responds but falls behind for {duration(round(one.length))}"
-        elif one.state is State.SYNCING:
+            text = f"{interval.component} responds but falls behind for {duration(round(interval.length))}"
+        elif interval.state is State.SYNCING:
             kind = "chain-behind"
-        over = _moment(watch, one.ended) if one.end < watch.horizon else None
+        ended = _moment(watch, interval.ended) if interval.end < watch.horizon else None
         yield Finding(
-            kind, one.component, text, _moment(watch, one.began), over, one.state, one.evidence, fault
+            kind,
+            interval.component,
+            text,
+            _moment(watch, interval.began),
+            ended,
+            interval.state,
+            interval.evidence,
+            fault,
         )
 
 
 def _stands(one: Interval, watch: Timeline) -> bool:
-    """Says whether a chain node that syncs is further behind with each answer."""
+    """Return whether the lag of a syncing chain node grows without ever shrinking."""
     if one.state is not State.SYNCING or one.length < STUCK_S:
         return False
-    own = (s for s in watch.series if (s.component, s.quantity) == (one.component, LAG))
+    lag_series = (
+        series for series in watch.series if (series.component, series.quantity) == (one.component, LAG)
+    )
     lags = [
-        lag for s in own for time, lag in zip(s.times, s.values, strict=True) if one.start <= time < one.end
+        lag
+        for series in lag_series
+        for time, lag in zip(series.times, series.values, strict=True)
+        if one.start <= time < one.end
     ]
     return len(lags) > 1 and lags == sorted(lags) and lags[-1] > lags[0]
 

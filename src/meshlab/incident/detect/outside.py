@@ -1,4 +1,4 @@
-"""What the cluster asks of others: names that nobody resolves, and services outside of it that are not reached."""
+"""Detect connectivity failures: missing routes, unreachable destinations, lost Omni links and DNS errors."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from meshlab.incident.detect.values import number, values
 
 _NO_WAY = re.compile(r"dial \w+ \d+\.[\d.]+:\d+: connect: network is unreachable")
 BOOTS_S = 60.0
-"""Seconds after which a machine that boots has its addresses, or will not get any by itself."""
+"""A machine that has no address this long after booting will not get one without intervention."""
 NOTICED_S = 275.0
-"""Omni calls a machine disconnected so long after its last handshake."""
+"""Omni marks a machine as disconnected this long after its last handshake."""
 _WAITS = ("warning", "error", "critical")
 
 
 def unconnected(evidence: Evidence) -> Iterator[Finding]:
-    """A machine that has no way into the network: its own kernel refuses, and no packet leaves it.
+    """Detect machines whose kernel rejects IPv4 connections with ``network is unreachable``.
 
-    For the first seconds of a boot that is so everywhere, and for addresses of IPv6 it stays so on many.
+    The error is normal during the first seconds of a boot, and is permanent for IPv6 on many machines.
     """
     failed = (row for row in distinct(evidence.of("timeout", "dns")) if _NO_WAY.search(row.text))
     for machine, rows in bursts(failed, machine_of, 2 * BOOTS_S):
@@ -50,46 +50,48 @@ def unanswered(evidence: Evidence) -> Iterator[Finding]:
 
 
 def disconnected(evidence: Evidence) -> Iterator[Finding]:
-    """Machines that Omni calls disconnected, and whose kubelet has renewed its lease since: they live.
+    """Detect machines that Omni reports as disconnected, but whose kubelet has since renewed its lease.
 
-    Omni's own log is not to be had of the hosted service. It goes by the age of the tunnel's last handshake
-    (v1.10.4 ``internal/pkg/siderolink/manager.go``), so a machine without power is disconnected too.
+    The hosted Omni service does not expose its log. Omni uses the age of the last tunnel handshake (v1.10.4
+    ``internal/pkg/siderolink/manager.go``), so it also reports a powered-off machine as disconnected.
     """
     states = [row for row in evidence.of("state") if row.dated]
-    last = {
+    latest_statuses = {
         row.component: row
         for row in states
         if row.actor == "omni" and row.keys.get("resource") == "MachineStatus" and "connected" in row.keys
     }
-    for machine, said in sorted(last.items()):
-        lives = [row for row in states if row.keys.get("holder") == machine and row.t_lo > said.t_hi]
-        if lives and said.keys["connected"] is False:
+    for machine, status in sorted(latest_statuses.items()):
+        renewals = [row for row in states if row.keys.get("holder") == machine and row.t_lo > status.t_hi]
+        if renewals and status.keys["connected"] is False:
             text = f"Omni reports {machine} as disconnected, but its kubelet has renewed its lease since"
-            start = said.t_lo - NOTICED_S, said.t_hi
-            yield finding("omni-link", machine, text, [said, lives[-1]], start=start, end=None)
+            start = status.t_lo - NOTICED_S, status.t_hi
+            yield finding("omni-link", machine, text, [status, renewals[-1]], start=start, end=None)
 
 
 def unresolved(evidence: Evidence) -> Iterator[Finding]:
-    """Names that are not resolved: whoever is asked for by name is then away, however well it is.
+    """Detect failed DNS lookups, which make even a healthy destination unreachable.
 
-    A pod of a StatefulSet has its name only while it runs, and while it is ready unless its service publishes it
-    earlier: one such name alone tells of its pod, not of the name server.
+    A StatefulSet pod has a DNS record only while it is running and ready, unless its Service publishes
+    not-ready addresses. A single failing name therefore points to that pod, not to the DNS server.
     """
     failed = distinct(row for row in evidence.rows if "dns" in (row.kind, row.keys.get("failure")))
-    for who, rows in bursts((row for row in failed if not _NO_WAY.search(row.text)), subject):
+    for client, rows in bursts((row for row in failed if not _NO_WAY.search(row.text)), subject):
         names = values(rows, "asked")
-        asked = values(rows, "resolver")
-        text = f"{who or 'a program'} cannot resolve {first(names) or 'names'}"
-        text += f" (resolver {first(asked)}, {times(len(rows))})" if asked else f" ({times(len(rows))})"
+        resolvers = values(rows, "resolver")
+        text = f"{client or 'a program'} cannot resolve {first(names) or 'names'}"
+        text += (
+            f" (resolver {first(resolvers)}, {times(len(rows))})" if resolvers else f" ({times(len(rows))})"
+        )
         fault = "name-gone" if len(names) == 1 and not values(rows, "servfail") else "dns"
-        yield finding(fault, who, text, rows)
+        yield finding(fault, client, text, rows)
 
 
 def probes(evidence: Evidence) -> Iterator[Finding]:
-    """Connections that somebody opened and closed without a word, which a program that wants TLS logs as refused.
+    """Detect connections that closed before the TLS handshake, which servers log as rejected.
 
-    Load balancers and the kubelet look in this way whether a port is open, and clients with several endpoints keep one
-    of the connections that they open (etcd-io/etcd#9285, #10391, #12779). A client that is really refused says why.
+    Load balancers and the kubelet check ports like this, and clients with several endpoints keep only one of
+    the connections that they open (etcd-io/etcd#9285, #10391, #12779). A real rejection includes a reason.
     """
     for component, rows in grouped(distinct(evidence.of("probe")), subject).items():
         text = f"{component} logged connections that closed before the TLS handshake {times(len(rows))}"

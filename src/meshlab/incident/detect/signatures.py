@@ -36,8 +36,10 @@ from meshlab.incident.parse.blocks import ANSI
 from meshlab.incident.store.rows import Row, ordered
 from meshlab.incident.store.search import Candidate, search
 
-UNFOLDED, FOLD_S = 100, 30.0
-"""After this many matches of a signature in a log, only the first and last line of each half minute are kept."""
+UNFOLDED = 100
+"""The number of matches of a signature per log that are stored individually."""
+FOLD_S = 30.0
+"""Of further matches, only the first and last within this interval are stored."""
 CONFIRMS_S = 3_600.0
 """How far from a burst a line may be and still confirm it."""
 TOGETHER_S = 120.0
@@ -58,22 +60,27 @@ Burst = list[Match]
 def scan(folder: Path, catalogue: Catalogue = BUILT_IN) -> tuple[Match, ...]:
     """Match a catalogue against the original lines of an incident."""
     series: dict[tuple[Matcher, str, str], list[tuple[Candidate, list[int]]]] = defaultdict(list)
-    for one in search(folder, catalogue.prefilters, catalogue.events):
-        entry = one.entry
-        when = one.concluded
+    for candidate in search(folder, catalogue.prefilters, catalogue.events):
+        entry = candidate.entry
+        resolved = candidate.concluded
         if entry.kind in NOT_MESSAGES:
             continue
-        for matcher in catalogue.classify(one.searchable, one.program, entry.kind, entry.level, entry.file):
-            kept = series[matcher, entry.file, when.component]
+        for matcher in catalogue.classify(
+            candidate.searchable, candidate.program, entry.kind, entry.level, entry.file
+        ):
+            matches = series[matcher, entry.file, resolved.component]
             # The difference is NaN for undated lines, which are folded too.
-            fold = len(kept) > UNFOLDED and not abs(when.earliest - kept[-2][0].concluded.earliest) > FOLD_S
-            lines = kept.pop()[1] if fold else []
+            fold = (
+                len(matches) > UNFOLDED
+                and not abs(resolved.earliest - matches[-2][0].concluded.earliest) > FOLD_S
+            )
+            lines = matches.pop()[1] if fold else []
             lines.append(entry.line)
-            kept.append((one, lines))
+            matches.append((candidate, lines))
     return tuple(
-        Match(one.row(), matcher, b"" if matcher.role == "harmless" else one.searchable, lines)
-        for (matcher, _, _), kept in series.items()
-        for one, lines in kept
+        Match(candidate.row(), matcher, b"" if matcher.role == "harmless" else candidate.searchable, lines)
+        for (matcher, _, _), matches in series.items()
+        for candidate, lines in matches
     )
 
 
@@ -81,9 +88,9 @@ class Recoveries:
     """The lines that match `recovery` signatures. They close the findings of signatures and Python rules alike."""
 
     def __init__(self, evidence: Evidence) -> None:
-        lines = [one for one in evidence.matched if one.role == "recovery" and one.row.dated]
-        lines.sort(key=lambda one: one.row.time)
-        self._lines = grouped(lines, lambda one: (one.fault.id, _component(one, evidence)))
+        lines = [match for match in evidence.matched if match.role == "recovery" and match.row.dated]
+        lines.sort(key=lambda match: match.row.time)
+        self._lines = grouped(lines, lambda match: (match.fault.id, _component(match, evidence)))
 
     def close(self, found: Finding) -> Finding:
         """End a finding at the first later recovery of its component whose named groups agree with its details."""
@@ -92,44 +99,47 @@ class Recoveries:
         if fault is None or found.recovery or not math.isfinite(last):
             return found
         lines = self._lines[fault.id, found.component]
-        for row, matcher, text, _ in lines[bisect_right(lines, last, key=lambda one: one.row.time) :]:
-            ends_it = found.end is None or row.time < found.last[1] + BURST_GAP_S
-            if not (ends_it or fault.persistent):
+        for row, matcher, text, _ in lines[bisect_right(lines, last, key=lambda match: match.row.time) :]:
+            sets_end = found.end is None or row.time < found.last[1] + BURST_GAP_S
+            if not (sets_end or fault.persistent):
                 break
-            named = patterns.captures(matcher.signature, text)
-            if all(found.details.get(name) == value for name, value in named.items()):
-                return replace(found, end=moment(row) if ends_it else found.end, recovery=row.evidence)
+            captured = patterns.captures(matcher.signature, text)
+            if all(found.details.get(name) == value for name, value in captured.items()):
+                return replace(found, end=moment(row) if sets_end else found.end, recovery=row.evidence)
         return found
 
 
 def detect(evidence: Evidence, recoveries: Recoveries, excused: Collection[str] = ()) -> Iterator[Finding]:
-    """Yield the findings of all signatures, ignoring the lines at the `excused` places."""
-    matches = (one for one in evidence.matched if one.role != "harmless" and one.row.evidence not in excused)
-    groups = grouped(matches, lambda one: (one.role, one.fault.id, _component(one, evidence)))
+    """Yield the findings of all signatures, ignoring each ``file:line`` in `excused`."""
+    matches = (
+        match for match in evidence.matched if match.role != "harmless" and match.row.evidence not in excused
+    )
+    groups = grouped(matches, lambda match: (match.role, match.fault.id, _component(match, evidence)))
     pods: dict[tuple[str, str], list[tuple[list[str], Burst]]] = defaultdict(list)
-    found = []
-    for (role, fault, component), own in sorted(groups.items()):
-        by_row = {id(match.row): match for match in own if role == "fault"}
+    results = []
+    for (role, fault, component), group in sorted(groups.items()):
+        by_row = {id(match.row): match for match in group if role == "fault"}
         for rows in split(ordered(distinct(match.row for match in by_row.values()))):
-            if _significant(burst := [by_row[id(row)] for row in rows]):
+            burst = [by_row[id(row)] for row in rows]
+            if _significant(burst):
                 confirmation = _confirmation(burst, groups.get(("confirmation", fault, component), ()))
-                found.append(
-                    (recoveries.close(_finding(component, component, burst, rows, confirmation)), burst)
-                )
-    for one, burst in sorted(found, key=lambda pair: (pair[0].start[0], pair[0].component)):
+                detected = _finding(component, component, burst, rows, confirmation)
+                results.append((recoveries.close(detected), burst))
+    for detected, burst in sorted(results, key=lambda pair: (pair[0].start[0], pair[0].component)):
         if (
             burst[0].fault.subject != "pod"
-            or one.recovery
-            or one.corroborated
-            or _is_node(one.component, burst, evidence)
+            or detected.recovery
+            or detected.corroborated
+            or _is_node(detected.component, burst, evidence)
         ):
-            yield one
+            yield detected
             continue
-        merged = pods[burst[0].fault.id, workload_of(one.component, evidence.topology)]
-        if not merged or one.start[0] > merged[-1][1][0].row.t_lo + TOGETHER_S:
+        merged = pods[burst[0].fault.id, workload_of(detected.component, evidence.topology)]
+        if not merged or detected.start[0] > merged[-1][1][0].row.t_lo + TOGETHER_S:
             merged.append(([], []))
-        merged[-1][0].append(one.component)
-        merged[-1][1].extend(burst)
+        pod_names, pod_matches = merged[-1]
+        pod_names.append(detected.component)
+        pod_matches.extend(burst)
     for (_, workload), merged in pods.items():
         for names, burst in merged:
             component = names[0] if len(names) == 1 else workload or _PODS
@@ -161,17 +171,18 @@ def _significant(burst: Burst) -> bool:
     """Return whether a burst reaches the count and duration that one of its signatures requires."""
     counts = {id(match.row): _count([match]) for match in burst}
     return any(
-        sum(counts[id(row)] for row in run) >= one.min_count and max(run.seconds, 0) >= one.min_seconds
-        for one in (matcher.signature for matcher in {match.matcher for match in burst})
-        for run in split((match.row for match in burst), one.max_gap)
+        sum(counts[id(row)] for row in run) >= signature.min_count
+        and max(run.seconds, 0) >= signature.min_seconds
+        for signature in (matcher.signature for matcher in {match.matcher for match in burst})
+        for run in split((match.row for match in burst), signature.max_gap)
     )
 
 
 def _confirmation(burst: Burst, matches: Sequence[Match]) -> Row | None:
     """Return a line from about the same time that confirms a burst and is not part of it."""
-    own = {match.row.evidence for match in burst}
+    burst_lines = {match.row.evidence for match in burst}
     start, end = span(match.row for match in burst)
-    for row in (match.row for match in matches if match.row.evidence not in own):
+    for row in (match.row for match in matches if match.row.evidence not in burst_lines):
         if end is None or (row.dated and start[0] - CONFIRMS_S <= row.time <= end[1] + CONFIRMS_S):
             return row
     return None
@@ -198,12 +209,14 @@ def _finding(
 
 def _variants(burst: Burst) -> str:
     """List the values of named groups that differ within a burst, since only one line is quoted."""
-    named: dict[str, set[str]] = defaultdict(set)
+    captured: dict[str, set[str]] = defaultdict(set)
     for match in burst:
         for name, value in patterns.captures(match.matcher.signature, match.text).items():
-            named[name].add(short(value, 80))
+            captured[name].add(short(value, 80))
     return "".join(
-        f"; {name}: {first(sorted(seen))}" for name, seen in sorted(named.items()) if len(seen) > 1
+        f"; {name}: {first(sorted(variants))}"
+        for name, variants in sorted(captured.items())
+        if len(variants) > 1
     )
 
 
@@ -213,7 +226,9 @@ def _pod(match: Match) -> dict[str, str]:
     if keys.get("namespace") and keys.get("name"):
         return {"namespace": str(keys["namespace"]), "pod": str(keys["name"])}
     text = match.text.decode("utf-8", "replace")
-    return next((found.groupdict() for notation in _POD_NOTATIONS if (found := notation.search(text))), {})
+    return next(
+        (pod_match.groupdict() for notation in _POD_NOTATIONS if (pod_match := notation.search(text))), {}
+    )
 
 
 def _quote(match: Match) -> str:

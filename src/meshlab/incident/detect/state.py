@@ -1,4 +1,4 @@
-"""How the cluster stood when it was last heard of: who is a member and who led, who is sealed, of whom nobody spoke."""
+"""Summarize the last known cluster state: Raft members, leaders, seal status and log coverage."""
 
 from __future__ import annotations
 
@@ -16,40 +16,44 @@ from meshlab.incident.store.store import CONCLUDED
 
 
 def members(evidence: Evidence) -> list[dict[str, Any]]:
-    """Gives the members of etcd and of Vault as they were last listed, with who led last."""
+    """Return the last listed members and leader of etcd and Vault, for JSON."""
     return [*_of_etcd(evidence), *_of_vault(evidence)]
 
 
 def leaders(evidence: Evidence) -> list[tuple[float, str, str]]:
-    """Return since when (Unix seconds) who led etcd and Vault. A later entry overrides an earlier one."""
+    """Return (Unix seconds, group, leader) for etcd and Vault. A later entry overrides an earlier one."""
     # Only a leader sends heartbeats or steps down, which shows who led before the first logged election.
-    late = [row for row in evidence.of("slow-disk", by="etcd") if row.keys.get("late")]
-    found = [
-        (0.0, row.actor, row.component) for row in (*late[:1], *said(evidence, "deposed", "no-quorum")[:1])
+    late_heartbeats = [row for row in evidence.of("slow-disk", by="etcd") if row.keys.get("late")]
+    history = [
+        (0.0, row.actor, row.component)
+        for row in (*late_heartbeats[:1], *said(evidence, "deposed", "no-quorum")[:1])
     ]
     since = 0.0
     for term in terms(evidence):
-        found += [(since, "etcd", term.before)] if term.before else []
-        found.append((since := term.since.time, "etcd", term.leader))
+        if term.before:
+            history.append((since, "etcd", term.before))
+        since = term.since.time
+        history.append((since, "etcd", term.leader))
     active = (row for row in said(evidence, "healthy") if row.keys.get("active"))
-    return found + [(row.time, "vault", row.component) for row in active]
+    return history + [(row.time, "vault", row.component) for row in active]
 
 
 def _of_etcd(evidence: Evidence) -> Iterator[dict[str, Any]]:
-    known = configurations(evidence)
-    if known:
-        last = known[-1]
-        led = terms(evidence)
-        voters, learners = ({evidence.name(one) for one in of} for of in (last.voters, last.learners))
-        yield _group("etcd", voters, learners, led[-1].leader if led else "", last.rows)
+    memberships = configurations(evidence)
+    if memberships:
+        last = memberships[-1]
+        leader_terms = terms(evidence)
+        voters = {evidence.name(member) for member in last.voters}
+        learners = {evidence.name(member) for member in last.learners}
+        yield _group("etcd", voters, learners, leader_terms[-1].leader if leader_terms else "", last.rows)
 
 
 def _of_vault(evidence: Evidence) -> Iterator[dict[str, Any]]:
     listed = [row for row in evidence.of("membership") if row.actor == "vault" and "voter" in row.keys]
-    for of in member_lists(as_said(listed), lambda row: called(evidence, row.component))[-1:]:
-        voters = {name for name, row in of.items() if row.keys["voter"]}
-        led = next((name for name, row in of.items() if row.keys.get("state") == "leader"), "")
-        yield _group("vault", voters, of.keys() - voters, led, of.values())
+    for listing in member_lists(as_said(listed), lambda row: called(evidence, row.component))[-1:]:
+        voters = {name for name, row in listing.items() if row.keys["voter"]}
+        leader = next((name for name, row in listing.items() if row.keys.get("state") == "leader"), "")
+        yield _group("vault", voters, listing.keys() - voters, leader, listing.values())
 
 
 def _group(
@@ -65,7 +69,7 @@ def _group(
 
 
 def seals(evidence: Evidence) -> list[dict[str, Any]]:
-    """Gives whether each server of Vault was sealed when it was last heard of, and since when that is known."""
+    """Return the last known seal status of each Vault server, and when that status was first logged."""
     last: dict[str, tuple[bool, Row]] = {}
     for row in as_said(evidence.of("sealed", "unsealed", "healthy", "state")):
         sealed = _sealed(row)
@@ -83,9 +87,9 @@ def seals(evidence: Evidence) -> list[dict[str, Any]]:
 
 
 def _sealed(row: Row) -> bool | None:
-    """Tells whether a line says that its server is sealed; None where it says nothing of that.
+    """Return whether a row reports its server as sealed, or None if it has no seal status.
 
-    A server that is new says that its barrier is not initialized: there is nothing to unseal yet.
+    A new server logs that its barrier is not initialized. It has nothing to unseal yet, so it has no status.
     """
     if row.actor != "vault" or row.keys.get("empty"):
         return None
@@ -95,7 +99,7 @@ def _sealed(row: Row) -> bool | None:
 
 
 def heard(folder: Path) -> dict[str, list[str | None]]:
-    """Gives when the first line was that tells of a part, and the last; only where such a line has a time."""
+    """Return the timestamps of the first and last dated line about each component."""
     import pyarrow.compute as compute
     import pyarrow.parquet as parquet
 
@@ -104,24 +108,26 @@ def heard(folder: Path) -> dict[str, list[str | None]]:
         compute.and_(compute.is_finite(table["earliest"]), compute.is_finite(table["latest"]))
     )
     spans = dated.group_by("component").aggregate([("earliest", "min"), ("latest", "max")]).to_pylist()
-    found = {one["component"]: [rfc3339(one["earliest_min"]), rfc3339(one["latest_max"])] for one in spans}
-    return {name: found[name] for name in sorted(found) if name}
+    periods = {
+        span["component"]: [rfc3339(span["earliest_min"]), rfc3339(span["latest_max"])] for span in spans
+    }
+    return {name: periods[name] for name in sorted(periods) if name}
 
 
 def silent(known: Mapping[str, Any], machines: Iterable[str]) -> list[str]:
-    """Gives the machines of the design, and the members of etcd, of which no line with a time says anything.
+    """Return the machines and etcd members that no dated line mentions.
 
     Parameters
     ----------
-    known
-        What is known of the incident: ``heard``, ``findings``, ``members``.
+    summary
+        The incident summary, with the keys ``heard``, ``findings`` and ``members``.
     machines
-        Those of the design; nothing where there is none.
+        The machines in the spec; empty if there is no spec.
     """
-    told_of = {*known["heard"]}
-    told_of |= {finding["component"] for finding in known["findings"] if finding["began"]}
-    asked = [*machines]
+    mentioned = {*known["heard"]}
+    mentioned |= {finding["component"] for finding in known["findings"] if finding["began"]}
+    expected = [*machines]
     for group in known["members"]:
         if group["group"] == "etcd":
-            asked += [*group["voters"], *group["learners"]]
-    return [name for name in dict.fromkeys(asked) if name not in told_of]
+            expected += [*group["voters"], *group["learners"]]
+    return [name for name in dict.fromkeys(expected) if name not in mentioned]

@@ -26,7 +26,7 @@ def failing_program(row: Row) -> str:
 
 
 def identify(component: str, evidence: Evidence) -> dict[str, str]:
-    """Return the known ones of ``node``, ``address``, ``pod`` and ``namespace``; for a pair, those of its first end.
+    """Return ``node``, ``address``, ``pod`` and ``namespace``, if known. A pair is identified by its first end.
 
     ``address`` is the node's name unless exactly one IPv4 address is known for it.
     """
@@ -36,9 +36,9 @@ def identify(component: str, evidence: Evidence) -> dict[str, str]:
     if is_pod(name):
         return _pod(name, evidence)
     machines = evidence.topology.machines if evidence.topology.origin != STANDS_IN else ()
-    if name not in evidence.machines and not any(one.name == name for one in machines):
+    if name not in evidence.machines and not any(machine.name == name for machine in machines):
         return _pod(name, evidence) if name in evidence.namespaces and name not in evidence.topology else {}
-    addresses = [one for one in evidence.machines.get(name, ()) if _ROUTABLE.fullmatch(one)]
+    addresses = [alias for alias in evidence.machines.get(name, ()) if _ROUTABLE.fullmatch(alias)]
     vault = pod(evidence, name)
     return {
         "node": name,

@@ -75,9 +75,9 @@ RULES: tuple[Rule, ...] = (
     api.one_api_server,
     nodes.cut_off,
     pods.transient,
-    # what changed
+    # changes
     changes.lane,
-    # instances of AWS
+    # EC2 instances
     instances.ended,
     instances.impaired,
     instances.refused,
@@ -85,10 +85,10 @@ RULES: tuple[Rule, ...] = (
     metrics.unmeasured,
     measures.troubles,
     measures.unread,
-    # what is none
+    # false alarms
     outside.probes,
     measures.false_alarms,
-    # the network, and services outside of the cluster
+    # the network and external services
     outside.disconnected,
     outside.unconnected,
     outside.unanswered,
@@ -96,7 +96,7 @@ RULES: tuple[Rule, ...] = (
     paths.largest,
     paths.one_way,
     ways.slow,
-    # chain nodes
+    # killed processes and chain nodes
     kills.by_kernel,
     kills.without_memory,
     kills.by_others,
@@ -110,54 +110,72 @@ RULES: tuple[Rule, ...] = (
 )
 
 _GENERIC = (outside.unanswered, outside.unresolved)
-"""Rules that see only the lines that no signature claims."""
+"""Detectors that see only the lines that match no specific signature."""
 _VAGUE = ("ended", "certificate-shown", "no-answer", "killed")
 """Faults that are reported only if no other finding rests on the same lines."""
 
 
 def findings(evidence: Evidence, rules: Sequence[Rule] = RULES) -> tuple[Finding, ...]:
     """Return the findings of the signatures and of `rules` in time order, undated ones last."""
-    claims = [one for one in evidence.matched if one.role in ("fault", "harmless")]
-    visible = evidence.without(one for one in claims if one.role == "harmless" or not one.fault.group)
-    unclaimed = evidence.without(one for one in claims if not one.matcher.signature.fallback)
+    matches = [match for match in evidence.matched if match.role in ("fault", "harmless")]
+    visible = evidence.without(
+        match for match in matches if match.role == "harmless" or not match.fault.group
+    )
+    unmatched = evidence.without(match for match in matches if not match.matcher.signature.fallback)
     rows = {row.evidence: row for row in evidence.rows}
     recoveries = Recoveries(evidence)
-    found = [
-        recoveries.close(_with_evidence(one, rows))
+    detected = [
+        recoveries.close(_with_evidence(finding, rows))
         for rule in rules
-        for one in rule(unclaimed if rule in _GENERIC else visible)
+        for finding in rule(unmatched if rule in _GENERIC else visible)
     ]
     # A Python rule that reports the same kind from the same line has seen more context than a signature.
-    covered = {(one.kind, line) for one in found if _is_specific(one) for line in one.proof}
-    excused = {line for one in found if one.kind == measures.FALSE for line in one.proof}
-    found += [one for one in detect(evidence, recoveries, excused) if (one.kind, one.proof[0]) not in covered]
-    known = {line for one in found if one.fault not in _VAGUE for line in one.proof}
+    covered = {
+        (finding.kind, line) for finding in detected if _is_specific(finding) for line in finding.proof
+    }
+    excused = {line for finding in detected if finding.kind == measures.FALSE for line in finding.proof}
+    detected += [
+        finding
+        for finding in detect(evidence, recoveries, excused)
+        if (finding.kind, finding.proof[0]) not in covered
+    ]
+    explained = {line for finding in detected if finding.fault not in _VAGUE for line in finding.proof}
     return in_order(
-        replace(one, details={**identify(one.component, evidence), **one.details}) if fault_of(one) else one
-        for one in found
-        if one.fault not in _VAGUE or known.isdisjoint(one.proof)
+        replace(finding, details={**identify(finding.component, evidence), **finding.details})
+        if fault_of(finding)
+        else finding
+        for finding in detected
+        if finding.fault not in _VAGUE or explained.isdisjoint(finding.proof)
     )
 
 
 def _with_evidence(finding: Finding, rows: Mapping[str, Row]) -> Finding:
     """Fill in the time of a finding's latest line, and whether two programs or nodes corroborate it."""
     proof = [rows[line] for line in finding.proof if line in rows]
-    witnesses = {(row.component, row.actor): row.source for row in distinct(proof)}
+    source_by_reporter = {(row.component, row.actor): row.source for row in distinct(proof)}
     return replace(
         finding,
         component=finding.component or UNNAMED,
         last=finding.end or span(proof)[1] or finding.start,
-        corroborated=finding.corroborated or len(set(witnesses.values())) > 1,
+        corroborated=finding.corroborated or len(set(source_by_reporter.values())) > 1,
     )
 
 
 def _is_specific(finding: Finding) -> bool:
-    """A sealed server is a state, whose reason a signature may give."""
+    """Return whether a finding supersedes signatures. ``sealed`` does not, since a signature may add the reason."""
     return (finding.fault or finding.kind) not in (*_VAGUE, "sealed")
 
 
 def in_order(found: Iterable[Finding]) -> tuple[Finding, ...]:
-    """Gives findings in the order of time; what has no time comes last."""
+    """Sort findings chronologically, with undated ones last."""
     return tuple(
-        sorted(found, key=lambda one: (one.start[0] == float("-inf"), one.start, one.component, one.kind))
+        sorted(
+            found,
+            key=lambda finding: (
+                finding.start[0] == float("-inf"),
+                finding.start,
+                finding.component,
+                finding.kind,
+            ),
+        )
     )

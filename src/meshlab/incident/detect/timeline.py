@@ -1,4 +1,4 @@
-"""Findings and rows as a timeline: what is known of each part, and nothing where nothing is."""
+"""Build the observed timeline of an incident from its rows and findings."""
 
 from __future__ import annotations
 
@@ -17,42 +17,46 @@ from meshlab.model.states import worse
 
 
 def timeline(rows: Sequence[Row], findings: Sequence[Finding], watch: Timeline | None = None) -> Timeline:
-    """Gives the observed timeline of evidence.
+    """Return the timeline that the evidence shows.
 
-    Where nothing was found of a component the timeline is silent: not seen is not known, neither up nor down. A finding
-    whose end the evidence does not show lasts until its end.
+    A component has no interval where its state is unknown. An open finding lasts until the end of the evidence.
 
     Parameters
     ----------
-    watch
-        What somebody saw who asked all the time. It gives the zero and the end, and the states between them; lines
-        give those before. Without one the zero is the earliest thing that has a time.
+    recording
+        If given, it defines the epoch, the horizon and the states between them, and logs add only earlier states.
+        Otherwise the epoch is the earliest timestamp.
     """
-    found = [one for one in findings if one.start[0] > -math.inf]
-    undated = tuple(one.text for one in findings if one.start[0] == -math.inf)
+    dated_findings = [finding for finding in findings if finding.start[0] > -math.inf]
+    undated = tuple(finding.text for finding in findings if finding.start[0] == -math.inf)
     if watch is None:
         dated = [row for row in rows if row.dated]
-        begins = [row.t_lo for row in dated] + [one.start[0] for one in found]
-        ends = [row.t_hi for row in dated] + [(one.end or one.start)[1] for one in found]
-        first, last = (min(begins), max(ends)) if begins else (0.0, 0.0)
-        known = Timeline("observed", last - first, epoch=first)
+        starts = [row.t_lo for row in dated] + [finding.start[0] for finding in dated_findings]
+        ends = [row.t_hi for row in dated] + [(finding.end or finding.start)[1] for finding in dated_findings]
+        first, last = (min(starts), max(ends)) if starts else (0.0, 0.0)
+        base = Timeline("observed", last - first, epoch=first)
         until = last - first
     else:
-        known = watch
+        base = watch
         until = 0.0
-    epoch = known.epoch or 0.0
-    told = (*events(rows, epoch), *(_event(one, epoch) for one in found))
+    epoch = base.epoch or 0.0
+    log_events = (*events(rows, epoch), *(_event(finding, epoch) for finding in dated_findings))
     return replace(
-        known,
-        intervals=(*known.intervals, *_intervals(found, epoch, until)),
-        events=(*known.events, *(one for one in told if watch is None or one.span[0] <= known.horizon)),
-        notes=(*known.notes, *undated),
+        base,
+        intervals=(*base.intervals, *_intervals(dated_findings, epoch, until)),
+        events=(
+            *base.events,
+            *(event for event in log_events if watch is None or event.span[0] <= base.horizon),
+        ),
+        notes=(*base.notes, *undated),
     )
 
 
 def _event(one: Finding, epoch: float) -> Event:
-    unsure = _unsure(one.start)
-    return Event(sum(one.start) / 2 - epoch, one.component, one.text, one.kind, one.proof, unsure, unsure)
+    uncertainty_s = _unsure(one.start)
+    return Event(
+        sum(one.start) / 2 - epoch, one.component, one.text, one.kind, one.proof, uncertainty_s, uncertainty_s
+    )
 
 
 def _unsure(moment: Moment | None) -> float:
@@ -60,30 +64,33 @@ def _unsure(moment: Moment | None) -> float:
 
 
 def _intervals(findings: Iterable[Finding], epoch: float, horizon: float) -> list[Interval]:
-    """Gives the stretches in which a component was in a state: the worst that was found, with its reasons.
+    """Return each component's intervals, with the worst state and the texts of the findings active in each.
 
-    A stretch is cut when its reasons change, not only when its state does: a second loss must not hide behind the
-    first.
+    An interval also ends when the active findings change, so that a second failure is not hidden by the first.
     """
-    of: dict[str, list[tuple[float, float, Finding]]] = defaultdict(list)
-    for one in findings:
-        if one.state is not None:
-            start = sum(one.start) / 2 - epoch
-            end = sum(one.end) / 2 - epoch if one.end else horizon
+    spans_by_component: dict[str, list[tuple[float, float, Finding]]] = defaultdict(list)
+    for finding in findings:
+        if finding.state is not None:
+            start = sum(finding.start) / 2 - epoch
+            end = sum(finding.end) / 2 - epoch if finding.end else horizon
             if start <= horizon:
-                of[one.component].append((start, max(start, min(end, horizon)), one))
-    made = []
-    for component, spans in of.items():
-        cuts = sorted({time for start, end, _ in spans for time in (start, end)})
-        starting = grouped(spans, lambda one: one[0])
+                spans_by_component[finding.component].append((start, max(start, min(end, horizon)), finding))
+    intervals = []
+    for component, spans in spans_by_component.items():
+        boundaries = sorted({time for start, end, _ in spans for time in (start, end)})
+        starting = grouped(spans, lambda span: span[0])
         active: list[tuple[float, float, Finding]] = []
-        for start, end in itertools.pairwise(cuts):
-            active = [one for one in (*active, *starting[start]) if end <= one[1]]
-            if not (there := [one for _, _, one in active]):
+        for start, end in itertools.pairwise(boundaries):
+            active = [span for span in (*active, *starting[start]) if end <= span[1]]
+            current = [finding for _, _, finding in active]
+            if not current:
                 continue
-            state = reduce(worse, (one.state for one in there if one.state))
-            unsure = max(_unsure(one.start) for one in there), max(_unsure(one.end) for one in there)
-            proof = tuple(dict.fromkeys(line for one in there for line in one.proof))
-            cause = "; ".join(dict.fromkeys(one.text for one in there))
-            made.append(Interval(component, state, start, end, cause, proof, *unsure))
-    return made
+            state = reduce(worse, (finding.state for finding in current if finding.state))
+            uncertainties = (
+                max(_unsure(finding.start) for finding in current),
+                max(_unsure(finding.end) for finding in current),
+            )
+            proof = tuple(dict.fromkeys(line for finding in current for line in finding.proof))
+            cause = "; ".join(dict.fromkeys(finding.text for finding in current))
+            intervals.append(Interval(component, state, start, end, cause, proof, *uncertainties))
+    return intervals

@@ -1,4 +1,4 @@
-"""What lines say in numbers: files are spoiled in every way, and where a number should stand may be anything."""
+"""Read the fields of rows defensively: in a corrupt log, a numeric field can hold anything."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from meshlab.incident.store.rows import Row
 
 
 def number(row: Row, name: str) -> float:
-    """Gives a number that a line names; 0 where it names none."""
+    """Return a numeric field, or 0 if it is missing or not a finite number."""
     value = row.keys.get(name)
     if not isinstance(value, (int, float)) or isinstance(value, bool) or not math.isfinite(value):
         return 0.0
@@ -17,7 +17,7 @@ def number(row: Row, name: str) -> float:
 
 
 def whole(row: Row, name: str) -> int:
-    """Gives a whole number that a line names, such as that of a block; 0 where it names none."""
+    """Return an integer field such as a block height, or 0 if it is missing, invalid or negative."""
     return max(int(number(row, name)), 0)
 
 

@@ -1,4 +1,4 @@
-"""Which part has a slow network: the one at which the slow ways between pairs meet."""
+"""Attribute high network latency to the component that the slow paths have in common."""
 
 from __future__ import annotations
 
@@ -13,45 +13,48 @@ from meshlab.model.states import State
 from meshlab.model.units import duration
 
 Pair = tuple[str, str]
-"""Who calls, and who is called."""
+"""A caller and a callee."""
 
 
 def slow(evidence: Evidence) -> Iterator[Finding]:
-    """Parts to which, or from which, everything is longer on its way than usual, while it is not between others.
+    """Detect components whose inbound or outbound paths are slow while other paths are normal.
 
-    How long a call takes is no sign of who is slow: whoever waits for a slow one is slow too. What its caller waits
-    beyond the time in which it is answered is spent between the two.
+    Total call duration does not identify the slow component, because all its callers are slow too. The input is
+    therefore network time: the caller's wait minus the callee's processing time.
     """
-    ways: dict[Pair, list[Row]] = {}
+    rows_by_pair: dict[Pair, list[Row]] = {}
     for row in evidence.of("slow", "sample"):
         ends = row.keys.get("ends")
         if row.dated and isinstance(ends, list) and len(ends) == 2:
-            ways.setdefault((evidence.name(ends[0]), evidence.name(ends[1])), []).append(row)
-    late = [(row, pair) for pair, rows in ways.items() for row in rows if row.kind == "slow" and row.took]
-    for spell in overlapping(late, lambda one: (one[0].time, one[0].time + one[0].took)):
-        left: dict[Pair, list[Row]] = {}
-        for row, pair in spell:
-            left.setdefault(pair, []).append(row)
-        well = ways.keys() - left.keys()
-        while left:
-            component, explained = _meet(left, well)
-            yield _finding(component, {pair: left.pop(pair) for pair in explained}, ways)
+            rows_by_pair.setdefault((evidence.name(ends[0]), evidence.name(ends[1])), []).append(row)
+    slow_rows = [
+        (row, pair) for pair, rows in rows_by_pair.items() for row in rows if row.kind == "slow" and row.took
+    ]
+    for period in overlapping(slow_rows, lambda entry: (entry[0].time, entry[0].time + entry[0].took)):
+        remaining: dict[Pair, list[Row]] = {}
+        for row, pair in period:
+            remaining.setdefault(pair, []).append(row)
+        normal = rows_by_pair.keys() - remaining.keys()
+        while remaining:
+            component, explained = _meet(remaining, normal)
+            yield _finding(component, {pair: remaining.pop(pair) for pair in explained}, rows_by_pair)
 
 
 def _meet(slow: Collection[Pair], well: Collection[Pair]) -> tuple[str, list[Pair]]:
-    """Gives the part that has most slow ways and fewest others, and these ways; a pair where no part stands out.
+    """Return the component with the most slow and fewest normal paths, and its slow paths.
 
-    What is sent to a part and what it sends are judged together and each by itself: its answers may be late alone.
+    Return a single pair if no component stands out. Inbound and outbound paths are scored both together and
+    separately, because only one direction may be slow.
     """
-    found = []
-    for part in sorted({end for pair in slow for end in pair}):
+    candidates = []
+    for component in sorted({end for pair in slow for end in pair}):
         for order, ends in enumerate(((0, 1), (1,), (0,))):
-            those = [pair for pair in slow if any(pair[end] == part for end in ends)]
-            others = sum(any(pair[end] == part for end in ends) for pair in well)
-            found.append((len(those) - others, -order, part, those))
-    most, _, part, those = max(found, key=lambda one: one[:2])
-    if most > 0:
-        return part, those
+            pairs = [pair for pair in slow if any(pair[end] == component for end in ends)]
+            normal_count = sum(any(pair[end] == component for end in ends) for pair in well)
+            candidates.append((len(pairs) - normal_count, -order, component, pairs))
+    score, _, component, pairs = max(candidates, key=lambda candidate: candidate[:2])
+    if score > 0:
+        return component, pairs
     pair = min(slow)
     return "--".join(pair), [pair]
 
@@ -59,12 +62,12 @@ def _meet(slow: Collection[Pair], well: Collection[Pair]) -> tuple[str, list[Pai
 def _finding(
     component: str, slow: Mapping[Pair, Sequence[Row]], ways: Mapping[Pair, Sequence[Row]]
 ) -> Finding:
-    rows = [row for those in slow.values() for row in those]
-    most = max(number(row, "high") for row in rows)
-    usual = max(
+    rows = [row for pair_rows in slow.values() for row in pair_rows]
+    peak_s = max(number(row, "high") for row in rows)
+    usual_s = max(
         (number(row, "high") for pair in slow for row in ways[pair] if row.kind != "slow"), default=0.0
     )
-    between = first([f"{one} and {other}" for one, other in sorted(slow)])
-    text = f"network latency between {between} is up to {duration(round(most, 3))}"
-    text += f", and normally at most {duration(round(usual, 3))}" if usual > 0 else ""
+    between = first([f"{caller} and {callee}" for caller, callee in sorted(slow)])
+    text = f"network latency between {between} is up to {duration(round(peak_s, 3))}"
+    text += f", and normally at most {duration(round(usual_s, 3))}" if usual_s > 0 else ""
     return Finding("slow", component, text, *lasted(rows), State.DEGRADED, places(rows), "slow-way")

@@ -1,1 +1,1 @@
-"""An incident while it goes on: how it stands, judged beside the watch."""
+"""Analyse an incident while it is being recorded. Start with `analysis`."""

@@ -1,7 +1,7 @@
-"""Judges an incident while it is watched, in processes of their own: the watch has to ask on time.
+"""Analyse a running recording in subprocesses, so that the analysis cannot delay the probes.
 
-They read the samples that the watch writes, and say in one JSON document a line how the incident stands. One looks at
-the state again and again; the other ranks causes, which takes it some seconds, or a minute on a busy machine.
+Each worker reads the samples file and prints one JSON document per line. One reports the current state. The
+other ranks causes, which takes a few seconds, or a minute on a busy machine.
 """
 
 from __future__ import annotations
@@ -32,27 +32,27 @@ Told = Mapping[str, Any]
 
 PAUSE_S = 1.0
 REMEMBERED = 2_000
-"""Simulations that are kept for the next ranking: each is good for ten seconds of an incident, and is some 20 KB."""
+"""Each cached simulation takes about 20 KB and stays valid for 10 s of the incident."""
 KINDNESS = 10
-"""How far the ranking stands back for the watch on a busy processor."""
+"""Lowers the ranking's CPU priority in favour of the recording."""
 
 
 class LiveAnalysis:
-    """The processes that judge the incident in a folder."""
+    """A context manager that runs the analysis workers for a recording folder."""
 
     def __init__(self, folder: Path) -> None:
-        self._tellers = {what: _Teller(folder, what) for what in JUDGED}
+        self._tellers = {task: _Teller(folder, task) for task in JUDGED}
 
     @property
     def latest(self) -> Told | None:
-        """How the incident stands, with the latest ranking; None while nothing is known."""
-        known, ranking = (self._tellers[what].latest for what in ("state", "causes"))
-        return joined(known, ranking) if known else None
+        """The current state with the latest ranking, or None before the first result."""
+        status, ranking = (self._tellers[task].latest for task in ("state", "causes"))
+        return joined(status, ranking) if status else None
 
     @property
     def gone(self) -> tuple[str, ...]:
-        """What nobody judges any more, for its process has ended by itself; the watch goes on."""
-        return tuple(what for what, teller in self._tellers.items() if teller.gone)
+        """The tasks whose worker has exited. The recording continues without them."""
+        return tuple(task for task, worker in self._tellers.items() if worker.gone)
 
     def __enter__(self) -> LiveAnalysis:
         return self
@@ -60,17 +60,17 @@ class LiveAnalysis:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        for teller in self._tellers.values():
-            teller.end()
+        for worker in self._tellers.values():
+            worker.end()
 
 
 class _Teller:
-    """A process that says something again and again; `latest` is what it last said."""
+    """A subprocess that prints JSON updates. `latest` is the most recent one."""
 
     def __init__(self, folder: Path, what: str) -> None:
         self.latest: Told | None = None
         command = [sys.executable, "-P", "-m", __name__, what, str(folder)]
-        self._process = subprocess.Popen(  # a session of its own: Ctrl-C is for the watch
+        self._process = subprocess.Popen(  # a separate session, so that Ctrl-C reaches only the recording
             command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True
         )
         self._reader = threading.Thread(target=self._read, name=f"judge-{what}", daemon=True)
@@ -78,8 +78,8 @@ class _Teller:
 
     def _read(self) -> None:
         assert self._process.stdout is not None
-        with self._process.stdout as told:
-            for line in told:
+        with self._process.stdout as output:
+            for line in output:
                 self.latest = json.loads(line)
 
     @property
@@ -95,7 +95,7 @@ class _Teller:
 
 
 def states(folder: Path) -> Iterator[Told]:
-    """Gives again and again how the incident in a folder stands."""
+    """Yield the current state of a recording indefinitely."""
     topology = load(folder / TOPOLOGY)
     while True:
         samples = read_samples(folder / SAMPLES)
@@ -103,20 +103,22 @@ def states(folder: Path) -> Iterator[Told]:
 
 
 def rankings(folder: Path) -> Iterator[Told]:
-    """Gives again and again the causes of the incident in a folder, as far as they are known."""
+    """Yield the current ranking of causes indefinitely."""
     os.nice(KINDNESS)
     topology = load(folder / TOPOLOGY)
     embedded = read_json(folder / ABOUT, "start a new recording")["about"].get("profile") == "embedded"
     parameters = Parameters.embedded() if embedded else None
-    course = Course()
-    memory: Memory = {}
+    tracker = Course()
+    cache: Memory = {}
     while True:
-        seen = heard(read_samples(folder / SAMPLES), topology)
-        if len(memory) > REMEMBERED:
-            memory.clear()
-        if seen.horizon > 0 and seen.components:
-            found = explain(topology, seen, parameters=parameters, memory=memory)
-            yield causes(found, seen, topology, settled=course.settled(found, seen.horizon))
+        timeline = heard(read_samples(folder / SAMPLES), topology)
+        if len(cache) > REMEMBERED:
+            cache.clear()
+        if timeline.horizon > 0 and timeline.components:
+            explanation = explain(topology, timeline, parameters=parameters, memory=cache)
+            yield causes(
+                explanation, timeline, topology, settled=tracker.settled(explanation, timeline.horizon)
+            )
         else:
             time.sleep(PAUSE_S)
 
@@ -125,12 +127,12 @@ JUDGED = {"state": states, "causes": rankings}
 
 
 def main() -> None:
-    """Says what was asked for until nobody listens any more; rests as long as it worked."""
+    """Print a task's updates until the parent exits. After each, sleep at least as long as it took to compute."""
     threading.Thread(target=_end_with_the_watch, daemon=True).start()
-    what, folder = sys.argv[1:]
+    task, folder = sys.argv[1:]
     began = time.monotonic()
-    for one in JUDGED[what](Path(folder)):
-        print(json.dumps(one), flush=True)
+    for update in JUDGED[task](Path(folder)):
+        print(json.dumps(update), flush=True)
         time.sleep(max(PAUSE_S, time.monotonic() - began))
         began = time.monotonic()
 

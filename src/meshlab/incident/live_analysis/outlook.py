@@ -1,6 +1,6 @@
-"""How an incident stands: what is not well, what happened, what the cause may be, what to do and what never to do.
+"""The live status of an incident: unhealthy components, events, probable causes and advice.
 
-All of it is plain data, for the process that judges is another one than the one that shows.
+Everything is JSON data, because it is computed and displayed in different processes.
 """
 
 from __future__ import annotations
@@ -21,51 +21,51 @@ from meshlab.planning.advise import Advice
 Known = Mapping[str, Any]
 
 SETTLED_S = 30.0
-"""A cause that was first in each ranking for so long, while evidence came, is said to be the cause."""
+"""A cause is settled once it has led every ranking for this much recorded time."""
 LIKELY = 0.5
 SHOWN = 3
 
 
 class Course:
-    """The rankings of an incident so far: whether what comes first still changes."""
+    """Tracks whether the top cause of successive rankings has stopped changing."""
 
     def __init__(self) -> None:
         self._first: frozenset[str] = frozenset()
         self._since = 0.0
 
     def settled(self, found: Explanation, time: float) -> bool:
-        """Takes the ranking of what was known at `time` (seconds), and says whether its first is the cause.
+        """Record the ranking at `time_s`, and return whether its top cause is settled.
 
-        Causes that cannot be told apart take turns in being first; one of them has to be among the first all along.
+        Indistinguishable causes alternate in first place, so it is enough that one stays in the top group.
         """
         best = found.best
-        first = frozenset((best.name, *best.alike)) if found.known and best.fault else frozenset()
-        if not self._first & first:
-            self._first = first
+        top_causes = frozenset((best.name, *best.alike)) if found.known and best.fault else frozenset()
+        if not self._first & top_causes:
+            self._first = top_causes
             self._since = time
-        self._first &= first
-        return bool(first) and best.probability >= LIKELY and time - self._since >= SETTLED_S
+        self._first &= top_causes
+        return bool(top_causes) and best.probability >= LIKELY and time - self._since >= SETTLED_S
 
 
 def causes(found: Explanation, seen: Timeline, topology: Topology, *, settled: bool) -> dict[str, Any]:
-    """Gives a ranking as it stands; advice that goes by the cause only where that is settled."""
-    told = document(found, seen, topology)
+    """Return the current ranking for JSON. Cause-specific advice is included only if it is `settled`."""
+    ranking = document(found, seen, topology)
     return {
-        "quiet": told["quiet"],
+        "quiet": ranking["quiet"],
         "settled": settled,
         "causes": [
-            {"name": one["name"], "probability": one["probability"], "alike": one["alike"]}
-            for one in told["causes"][:SHOWN]
+            {"name": cause["name"], "probability": cause["probability"], "alike": cause["alike"]}
+            for cause in ranking["causes"][:SHOWN]
         ],
-        "none_of_these": told["none_of_these"],
-        "nothing_failed": told["nothing_failed"],
-        "decide_by": told["decide_by"],
-        "advice": told["advice"] if settled else [],
+        "none_of_these": ranking["none_of_these"],
+        "nothing_failed": ranking["nothing_failed"],
+        "decide_by": ranking["decide_by"],
+        "advice": ranking["advice"] if settled else [],
     }
 
 
 def state(samples: Samples, seen: Timeline, topology: Topology) -> dict[str, Any]:
-    """Gives how an incident stands; `seen` is what is known of the samples (`heard`)."""
+    """Return the current state for JSON. `timeline` comes from `build_timeline_without_blackouts`."""
     epoch = samples.epoch
     do, never = _advice(*advised(watched(seen, topology), topology)) if seen.horizon > 0 else ([], [])
     return {
@@ -73,9 +73,13 @@ def state(samples: Samples, seen: Timeline, topology: Topology) -> dict[str, Any
         "watched_s": samples.horizon,
         "silent_since": rfc3339(epoch + silences(samples)[-1][0]) if goes_on(samples) else None,
         "not_well": {
-            one.component: {"state": str(one.state), "since": rfc3339(epoch + one.start), "why": one.cause}
-            for one in seen.intervals
-            if one.end >= seen.horizon and one.state is not State.UP
+            interval.component: {
+                "state": str(interval.state),
+                "since": rfc3339(epoch + interval.start),
+                "why": interval.cause,
+            }
+            for interval in seen.intervals
+            if interval.end >= seen.horizon and interval.state is not State.UP
         },
         "happened": [
             {"at": rfc3339(epoch + time), "component": component, "text": text}
@@ -89,40 +93,44 @@ def state(samples: Samples, seen: Timeline, topology: Topology) -> dict[str, Any
 
 
 def joined(known: Known, ranking: Known | None) -> dict[str, Any]:
-    """Gives a state with the latest ranking (None: nobody has looked for a cause yet) and what follows from it."""
+    """Add the latest ranking and its advice to a state. `ranking` is None until the first one is ready."""
     advice = ranking["advice"] if ranking else []
 
-    def each_once(key: str) -> list[dict[str, str]]:
-        why = {one[key]: one["why"] for one in (*advice, *known[key]) if one[key]}
-        return [{key: text, "why": reason} for text, reason in why.items()]
+    def deduplicate(key: str) -> list[dict[str, str]]:
+        reasons = {entry[key]: entry["why"] for entry in (*advice, *known[key]) if entry[key]}
+        return [{key: text, "why": reason} for text, reason in reasons.items()]
 
-    return {**known, "ranking": ranking, "do": each_once("do"), "never": each_once("never")}
+    return {**known, "ranking": ranking, "do": deduplicate("do"), "never": deduplicate("never")}
 
 
 def _happened(seen: Timeline) -> Iterator[tuple[float, str, str]]:
-    """Each part that was not well any more, or well again, and each event since the watch began."""
-    troubled = set()
-    for one in seen.intervals:
-        odd = one.state is not State.UP
-        if odd or one.component in troubled:
-            yield one.start, one.component, f"{one.state}: {one.cause}" if one.cause else str(one.state)
-        if odd:
-            troubled.add(one.component)
-    yield from ((one.time, one.component, one.text) for one in seen.events if one.time > 0)
+    """Yield (time, component, text) for each failure, recovery and event since the recording began."""
+    affected = set()
+    for interval in seen.intervals:
+        unhealthy = interval.state is not State.UP
+        if unhealthy or interval.component in affected:
+            yield (
+                interval.start,
+                interval.component,
+                f"{interval.state}: {interval.cause}" if interval.cause else str(interval.state),
+            )
+        if unhealthy:
+            affected.add(interval.component)
+    yield from ((event.time, event.component, event.text) for event in seen.events if event.time > 0)
 
 
 def _advice(
     parts: tuple[dict[str, str], ...], groups: tuple[Advice, ...]
 ) -> tuple[list[dict[str, str]], list[dict[str, str]]]:
-    """Gives what to do and what never to do, each once: etcd and Vault often forbid the same."""
-    do = {one["do"]: one["why"] for one in parts}
-    never = {one["never"]: one["why"] for one in parts if one["never"]}
+    """Return the recommended and the prohibited actions without duplicates. etcd and Vault often share them."""
+    do = {entry["do"]: entry["why"] for entry in parts}
+    never = {entry["never"]: entry["why"] for entry in parts if entry["never"]}
     for group in groups:
         for action in group.actions[:1]:
             do.setdefault(action.what, action.why)
-        for one in group.prohibitions:
-            never.setdefault(f"do not {one.what}", one.why)
+        for entry in group.prohibitions:
+            never.setdefault(f"do not {entry.what}", entry.why)
     return (
-        [{"do": what, "why": why} for what, why in do.items()],
-        [{"never": what, "why": why} for what, why in never.items()],
+        [{"do": text, "why": reason} for text, reason in do.items()],
+        [{"never": text, "why": reason} for text, reason in never.items()],
     )

@@ -1,4 +1,7 @@
-"""When no machine answered, nobody can tell a cluster that is away from a way there that is."""
+"""Handle blackouts: periods in which no machine responds.
+
+The observer cannot distinguish a cluster outage from the loss of its own connection, so these are left out.
+"""
 
 from __future__ import annotations
 
@@ -10,42 +13,45 @@ from meshlab.incident.collect.observe.samples import Samples
 from meshlab.model import Timeline, Topology
 
 SILENT_S = 5.0
-"""A question is given up after two seconds; no machine answers when none was heard for longer."""
+"""A longer time without any response is a blackout. A probe times out after 2 s."""
 AROUND_S = 3.0
-"""So long before and after that some parts seem away by themselves: they are asked one after the other."""
+"""Probes are staggered, so single components appear to be down this long before and after a blackout."""
 
 
 def silences(samples: Samples) -> tuple[tuple[float, float], ...]:
-    """Gives the stretches in which no machine answered, in seconds; the last goes on where it ends with the watch."""
-    now = samples.horizon  # looks at every sample while the watch goes on
-    heard = sorted(
-        one.got
-        for one in samples.items
-        if one.probe == "machine" and one.outcome in ("answered", "refused") and one.got < now
+    """Return the start and end of each blackout in seconds. One that ends at the horizon is ongoing."""
+    now = samples.horizon  # read once: it scans all samples while the recording is running
+    response_times = sorted(
+        sample.got
+        for sample in samples.items
+        if sample.probe == "machine" and sample.outcome in ("answered", "refused") and sample.got < now
     )
-    edges = [0.0, *heard, now]
+    edges = [0.0, *response_times, now]
     return tuple((start, end) for start, end in pairwise(edges) if end - start > SILENT_S)
 
 
 def heard(samples: Samples, topology: Topology) -> Timeline:
-    """Gives what was observed while machines answered; while none does, what was known before."""
+    """Return the observed timeline without its blackouts. During a blackout, it ends just before that began."""
     timeline = observed(samples, topology)
-    quiet = silences(samples)
-    kept = timeline.intervals
-    for start, end in quiet:
-        first = start - AROUND_S
-        last = end + AROUND_S
-        kept = tuple(
-            replace(one, start=a, end=b)
-            for one in kept
-            for a, b in ((one.start, min(one.end, first)), (max(one.start, last), one.end))
-            if b > a
+    blackouts = silences(samples)
+    intervals = timeline.intervals
+    for start, end in blackouts:
+        cut_start = start - AROUND_S
+        cut_end = end + AROUND_S
+        intervals = tuple(
+            replace(interval, start=new_start, end=new_end)
+            for interval in intervals
+            for new_start, new_end in (
+                (interval.start, min(interval.end, cut_start)),
+                (max(interval.start, cut_end), interval.end),
+            )
+            if new_end > new_start
         )
-    told = replace(timeline, intervals=kept)
-    return told.clipped(max(0.0, quiet[-1][0] - AROUND_S)) if goes_on(samples) else told
+    trimmed = replace(timeline, intervals=intervals)
+    return trimmed.clipped(max(0.0, blackouts[-1][0] - AROUND_S)) if goes_on(samples) else trimmed
 
 
 def goes_on(samples: Samples) -> bool:
-    """Says whether no machine answers now."""
-    quiet = silences(samples)
-    return bool(quiet) and quiet[-1][1] == samples.horizon
+    """Return whether no machine is responding at the end of the samples."""
+    blackouts = silences(samples)
+    return bool(blackouts) and blackouts[-1][1] == samples.horizon

@@ -1,1 +1,4 @@
-"""Chain nodes: what killed them, how far they went back, and why they stand."""
+"""Detectors for blockchain nodes: stalls, rewinds, rejected blocks and resource limits.
+
+Start with `nodes`, which assigns rows to chain nodes.
+"""

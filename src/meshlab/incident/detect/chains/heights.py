@@ -1,4 +1,4 @@
-"""Nodes of a chain that answer, and stand at one height."""
+"""Detect chain nodes that respond but are stuck at one block height."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from meshlab.incident.store.rows import Row
 from meshlab.model.units import duration
 
 STANDS_S = 300.0
-"""All three chains make a block at least every twelve seconds: in so long no height stays the same."""
+"""All three chains produce a block at least every 12 s, so a height that lasts this long is a stall."""
 METRICS = {
     "chain_head_block": "ethereum",
     "ethereum_blockchain_height": "ethereum",
@@ -24,18 +24,20 @@ METRICS = {
     "beacon_head_slot": "ethereum",
     "tron:header_height": "tron",
 }
-"""What clients call their height: go-ethereum, Besu, Nethermind, the beacon nodes' common metrics, java-tron."""
+"""The height metrics of go-ethereum, Besu, Nethermind, beacon nodes and java-tron, with their chains."""
 
 
 def standing(evidence: Evidence) -> Iterator[Finding]:
-    """A node whose height did not change for minutes, though it answered: its process lives, its chain does not go on.
+    """Detect nodes that report the same height for minutes.
 
-    A node that refuses a block says why it stands; that is a fact of its own (`refusals`).
+    Nodes that stall because they reject a block are handled by `rejected_blocks`.
     """
     for node, series in _heights(evidence).items():
-        stalls = (stall for seen in series for stall in _stalls(seen))
-        for alike in overlapping(stalls, lambda one: (one[0].time, one[-1].time + one[-1].took)):
-            rows = max(alike, key=_length)
+        stalls = (stall for heights in series for stall in _stalls(heights))
+        for simultaneous in overlapping(
+            stalls, lambda stall: (stall[0].time, stall[-1].time + stall[-1].took)
+        ):
+            rows = max(simultaneous, key=_length)
             text = f"{called(rows[0], node)} responds but is stuck at {rows[0].text}"
             text += f"{at(rows[0], 'since')}, for at least {duration(round(_length(rows)))}"
             head = max(whole(row, "head") for row in rows)
@@ -57,7 +59,7 @@ def _length(rows: RowBurst) -> float:
 
 def _heights(evidence: Evidence) -> Mapping[Node, Sequence[Sequence[Row]]]:
     """Return each program's and metric's heights as rows like ``block 7``, except for nodes that reject blocks."""
-    told: dict[Node, dict[str, list[Row]]] = defaultdict(lambda: defaultdict(list))
+    heights: dict[Node, dict[str, list[Row]]] = defaultdict(lambda: defaultdict(list))
     for node, rows in nodes(
         evidence, evidence.of("state", "chain-behind", "chain-stands", "bad-block")
     ).items():
@@ -67,12 +69,12 @@ def _heights(evidence: Evidence) -> Mapping[Node, Sequence[Sequence[Row]]]:
             unit = "block" if row.keys.get("block") else "slot"
             height = whole(row, unit)
             if height and row.dated:
-                told[node][f"{row.actor} {unit}"].append(replace(row, text=f"{unit} {height}"))
+                heights[node][f"{row.actor} {unit}"].append(replace(row, text=f"{unit} {height}"))
     for row in evidence.of("sample"):
         name = str(row.keys.get("metric", ""))
         value = whole(row, "value")
         if name in METRICS and row.dated and value and row.keys.get("low") == row.keys.get("high"):
             node = Node(METRICS[name], machine(evidence, row))
             unit = "slot" if "slot" in name else "block"
-            told[node][f"{name} {row.keys.get('target')}"].append(replace(row, text=f"{unit} {value}"))
-    return {node: list(series.values()) for node, series in told.items()}
+            heights[node][f"{name} {row.keys.get('target')}"].append(replace(row, text=f"{unit} {value}"))
+    return {node: list(series.values()) for node, series in heights.items()}

@@ -1,4 +1,4 @@
-"""Which node of a chain a line is about: its programs, units and containers go by many names."""
+"""Assign rows to chain nodes, whose programs, units and containers have many different names."""
 
 from __future__ import annotations
 
@@ -12,7 +12,6 @@ from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.store.rows import Row
 
 SLOT_S = 12.0
-"""Seconds between two blocks of Ethereum."""
 _CHAINS = {
     "solana": r"solana|sol(?![a-z])|agave|jito|firedancer|fdctl",
     "ethereum": r"ethereum|geth|erigon|reth|besu|nethermind|lighthouse|prysm|beacon-chain|teku|nimbus|lodestar",
@@ -22,11 +21,11 @@ _CHAIN = re.compile(
     "|".join(rf"(?P<{chain}>(?<![a-z])(?:{names}))" for chain, names in _CHAINS.items()), re.I
 )
 _ABOUT = ("process", "unit", "container", "service")
-"""Fields in which others name the program that they tell of."""
+"""Fields in which one program's log names another program."""
 
 
 class Node(NamedTuple):
-    """A node of a chain: which chain, and on which machine (empty where the evidence does not say it)."""
+    """Identifies a node by its chain and machine. `machine` is empty if unknown."""
 
     chain: str
     machine: str
@@ -34,19 +33,19 @@ class Node(NamedTuple):
 
 @lru_cache(10_000)
 def chain(name: str) -> str:
-    """Gives the chain that a program, a unit, a pod or a container belongs to; nothing where it is none's.
+    """Return the chain that a program, unit, pod or container name belongs to, or "".
 
     Examples
     --------
     >>> [chain(name) for name in ("agave-validator", "geth.service", "reth-1", "java-tron", "neutron")]
     ['solana', 'ethereum', 'ethereum', 'tron', '']
     """
-    found = _CHAIN.search(name)
-    return found.lastgroup or "" if found else ""
+    match = _CHAIN.search(name)
+    return (match.lastgroup or "") if match else ""
 
 
 def chain_of(evidence: Evidence, process: str, where: str) -> str:
-    """Gives the chain that a process of a machine belongs to: the kernel calls java-tron just ``java``."""
+    """Return the chain of a process on a machine. The kernel reports java-tron as just ``java``."""
     tron = (workload for workload in evidence.topology.workloads if workload.role == "tron")
     if process == "java" and any(where in workload.machines for workload in tron):
         return "tron"
@@ -54,7 +53,7 @@ def chain_of(evidence: Evidence, process: str, where: str) -> str:
 
 
 def program(row: Row) -> str:
-    """Gives the program of a chain that a row tells of; nothing where it tells of none."""
+    """Return the chain client that a row is about, or ""."""
     if chain(row.actor):
         return row.actor
     for key in _ABOUT:
@@ -64,47 +63,46 @@ def program(row: Row) -> str:
 
 
 def machine(evidence: Evidence, row: Row) -> str:
-    """Gives the machine that a row is of; nothing where it says only whose program wrote it."""
+    """Return the machine of a row, or "" if the row identifies only a program."""
     if chain(row.component) or row.component == evidence.names.meant("", "", row.actor).component:
         return ""
     return row.component
 
 
 def nodes(evidence: Evidence, rows: Iterable[Row]) -> Mapping[Node, list[Row]]:
-    """Gives rows by the node that they are about, in their order.
+    """Group rows by chain node, preserving their order.
 
-    Where a chain has one node in the evidence, what names no machine is of that node too: a log seldom says where it
-    was written.
+    Logs rarely name their machine. If a chain has only one node, rows without a machine are assigned to it.
     """
 
-    def place(row: Row) -> str:
+    def get_location(row: Row) -> str:
         return machine(evidence, row) or (
             row.component if chain(row.component) not in ("", row.component) else ""
         )
 
-    told: dict[Node, list[Row]] = {}
-    for name, own in grouped(filter(program, rows), lambda row: chain(program(row))).items():
-        located = grouped(own, place)
-        machines = [where for where in located if where and not chain(where)]
-        if len(machines) <= 1 and sum(bool(chain(where)) for where in located) <= 1:
-            located = {machines[0] if machines else "": own}
-        told |= {Node(name, where): found for where, found in located.items()}
-    return told
+    rows_by_node: dict[Node, list[Row]] = {}
+    for name, chain_rows in grouped(filter(program, rows), lambda row: chain(program(row))).items():
+        located = grouped(chain_rows, get_location)
+        machines = [location for location in located if location and not chain(location)]
+        if len(machines) <= 1 and sum(bool(chain(location)) for location in located) <= 1:
+            located = {machines[0] if machines else "": chain_rows}
+        rows_by_node |= {Node(name, location): node_rows for location, node_rows in located.items()}
+    return rows_by_node
 
 
 def node_bursts(evidence: Evidence, rows: Iterable[Row]) -> list[tuple[Node, RowBurst]]:
     """Return the bursts of each chain node."""
-    return [(node, burst) for node, own in nodes(evidence, rows).items() for burst in split(own)]
+    return [(node, burst) for node, node_rows in nodes(evidence, rows).items() for burst in split(node_rows)]
 
 
 def component(evidence: Evidence, node: Node) -> str:
-    """Gives the workload of the design that a node is; without one, the chain's name."""
-    drawn = [workload for workload in evidence.topology.workloads if workload.role == node.chain]
-    there = [workload for workload in drawn if node.machine in workload.machines] or drawn
-    return there[0].name if len(there) == 1 else node.chain
+    """Return the node's workload in the topology, or the chain name if there is no unique match."""
+    workloads = [workload for workload in evidence.topology.workloads if workload.role == node.chain]
+    candidates = [workload for workload in workloads if node.machine in workload.machines] or workloads
+    return candidates[0].name if len(candidates) == 1 else node.chain
 
 
 def called(row: Row, node: Node) -> str:
-    """Gives a program and where it runs: ``geth on worker-2``."""
+    """Return the program and its machine, such as ``geth on worker-2``."""
     name = program(row) or node.chain
     return f"{name} on {node.machine}" if node.machine and node.machine not in name else name

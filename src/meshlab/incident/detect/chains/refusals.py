@@ -1,4 +1,4 @@
-"""Blocks that a node refuses: because it is too old for what the network has decided, or for another reason."""
+"""Detect chain nodes that reject blocks, because of a missed upgrade or diverged state."""
 
 from __future__ import annotations
 
@@ -17,27 +17,26 @@ from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
 
 AGAIN_S = 60.0
-"""A block that is refused again after so long is not just offered by two others at once."""
+"""A second rejection after this long is a retry, not the same block arriving from two peers."""
 _EXECUTES = ("geth", "erigon", "reth", "nethermind", "besu")
-"""The clients of Ethereum that execute blocks; the others tell them which."""
 _OTHER = re.compile(
     r"resultCode|invalid (?:merkle root|gas used|receipt root|bloom)|state root mismatch|mismatched block state root"
     r"|^Processed block .* is not valid|insufficient (?:bandwidth|balance|energy)|is not sufficient"
     r"|^Validate \w+ error",
     re.I,
 )
-"""Errors of clients that executed a block and came to something else (java-tron, geth, Reth, Nethermind).
+"""Errors of clients that executed a block and got a different result (java-tron, geth, Reth, Nethermind).
 
-A transaction that the network took was paid for: who finds no balance for it has another state.
+A transaction that the network accepted was funded, so an insufficient balance also means diverged state.
 """
 _BEHIND = ("chain-behind", "chain-stands")
 _KINDS = ("bad-block", "unhealthy", "crash", "state", "timeout", "started", *_BEHIND)
 
 
 class _Refused(NamedTuple):
-    """A block that a node refused: the lines that say so, and the one that shows that it got past it.
+    """A rejected block, the rows that report it, and the row that shows the node getting past it.
 
-    `unit` is ``slot`` where it is told by its slot alone, as consensus clients do.
+    `unit` is ``block``, or ``slot`` for consensus clients, which log only the slot.
     """
 
     unit: str
@@ -49,70 +48,77 @@ class _Refused(NamedTuple):
     def again(self) -> bool:
         if self.rows[0].dated:
             return gap(self.rows[0], self.rows[-1])[0] >= AGAIN_S
-        # Of a log without a date no times are known: what it says twice in the same words it met twice.
+        # Without timestamps, the same message twice in one file counts as a retry.
         return len({(row.source, row.text.partition("\n")[0]) for row in self.rows}) < len(self.rows)
 
 
 def too_old(evidence: Evidence) -> Iterator[Finding]:
-    """A node whose software does not know a fork or a rule that the network has taken: it stands until it is upgraded.
+    """Detect nodes whose software does not support an active fork or protocol rule.
 
-    The error itself says that it does not know it (``UnknownFork``, ``Bad chain parameter id``); a single such line of
-    a node that follows is that of a stray peer. What else goes wrong then follows from it: a consensus client that
-    cannot follow asks its execution client for what that cannot do either, and gets no answer in time
-    (sigp/lighthouse#4202).
+    The error identifies this case (``UnknownFork``, ``Bad chain parameter id``). On a node that stays in sync,
+    a single such line comes from a stray peer. Engine API timeouts are a consequence: the consensus client
+    sends requests that its execution client cannot serve (sigp/lighthouse#4202).
     """
     for node, rows in _periods(evidence):
-        unknown = [row for row in rows if row.keys.get("too_old")]
+        unsupported = [row for row in rows if row.keys.get("too_old")]
         behind = [row for row in rows if row.kind in _BEHIND]
-        refused = max(_refused(rows), key=lambda one: one.rows[-1].t_lo, default=None)
-        if not unknown or not (behind or (refused and refused.again)):
+        rejection = max(_refused(rows), key=lambda candidate: candidate.rows[-1].t_lo, default=None)
+        if not unsupported or not (behind or (rejection and rejection.again)):
             continue
-        fork = unknown[0].keys["too_old"] == "fork"
-        what = "the network's current fork" if fork else "an active protocol rule"
-        error = unknown[0].keys.get("error") or unknown[0].keys.get("cause")
-        who = called(unknown[0], node)
-        text = f"{who} {_stands(refused, rows) if refused else _follows_not(behind)}"
-        versions = values((row for row in rows if row.actor == unknown[-1].actor), "version")
+        is_fork = unsupported[0].keys["too_old"] == "fork"
+        feature = "the network's current fork" if is_fork else "an active protocol rule"
+        error = unsupported[0].keys.get("error") or unsupported[0].keys.get("cause")
+        label = called(unsupported[0], node)
+        text = f"{label} {_stands(rejection, rows) if rejection else _follows_not(behind)}"
+        versions = values((row for row in rows if row.actor == unsupported[-1].actor), "version")
         version = f" {versions[0]}" if len(versions) == 1 else ""
-        text += f"; {program(unknown[0])}{version} does not support {what}"
+        text += f"; {program(unsupported[0])}{version} does not support {feature}"
         text += f" ({error})" if error else ""
         text += f": it needs an upgrade{_consequence(rows)}"
-        silent = [row for row in rows if row.kind == "timeout"]
-        start, _ = span(refused.rows if refused else (*unknown, *behind, *silent))
-        over = moment(refused.over) if refused and refused.over else None
-        proof = places([unknown[0], *(refused.rows[::-1] if refused else ()), *behind, *silent, *unknown])
-        kind = "missed-fork" if fork else "missed-upgrade"
-        yield Finding(kind, component(evidence, node), text, start, over, State.SYNCING, proof)
+        timeouts = [row for row in rows if row.kind == "timeout"]
+        start, _ = span(rejection.rows if rejection else (*unsupported, *behind, *timeouts))
+        end = moment(rejection.over) if rejection and rejection.over else None
+        proof = places(
+            [unsupported[0], *(rejection.rows[::-1] if rejection else ()), *behind, *timeouts, *unsupported]
+        )
+        kind = "missed-fork" if is_fork else "missed-upgrade"
+        yield Finding(kind, component(evidence, node), text, start, end, State.SYNCING, proof)
 
 
 def same_block(evidence: Evidence) -> Iterator[Finding]:
-    """A node that refuses one block again and again, for a reason that does not say that it is too old.
+    """Detect nodes that keep rejecting one block with an error that does not indicate a missed upgrade.
 
-    Then its own state differs from that of the network, or its software does (tronprotocol/java-tron#5681: an upgrade
-    changed nothing, a new copy of the database did). Which of the two it is these lines do not tell.
+    Either the node's state or its software differs from the network's, and the log does not show which. In
+    tronprotocol/java-tron#5681, an upgrade did not help but a fresh database did.
     """
     for node, rows in _periods(evidence):
-        for refused in () if values(rows, "too_old") else _refused(rows):
+        if values(rows, "too_old"):
+            continue
+        for rejection in _refused(rows):
             # A node that computed a different result does so on every attempt.
-            if not (refused.again or (refused.over is None and any(map(_computed, refused.rows)))):
+            if not (rejection.again or (rejection.over is None and any(map(_computed, rejection.rows)))):
                 continue
-            text = f"{called(refused.rows[0], node)} {_stands(refused, rows)}"
-            reason = max(values(refused.rows, "error"), key=len, default="")
+            text = f"{called(rejection.rows[0], node)} {_stands(rejection, rows)}"
+            reason = max(values(rejection.rows, "error"), key=len, default="")
             text += f"; reported reason: {reason}" if reason else ""
-            own = {row.actor for row in refused.rows}
-            versions = values((row for row in rows if row.actor in own), "version")
-            if len(versions) > 1 and not refused.over:
+            programs = {row.actor for row in rejection.rows}
+            versions = values((row for row in rows if row.actor in programs), "version")
+            if len(versions) > 1 and not rejection.over:
                 text += f"; versions {joined(versions)} behave the same"
             fault = "too-slow" if "OUT_OF_TIME" in reason else "bad-block"
-            yield finding(fault, component(evidence, node), text, refused.rows)
+            yield finding(fault, component(evidence, node), text, rejection.rows)
 
 
 def _periods(evidence: Evidence) -> Iterator[tuple[Node, Sequence[Row]]]:
     """Yield each node's rows, split where it recovered from a missed upgrade and later rejected another block."""
     for node, rows in nodes(evidence, evidence.of(*_KINDS)).items():
         begin = 0
-        for one, later in pairwise(_refused(rows) if values(rows, "too_old") else ()):
-            if one.over and gap(one.over, later.rows[0])[0] > 0 and (end := rows.index(one.over) + 1) > begin:
+        for earlier, later in pairwise(_refused(rows) if values(rows, "too_old") else ()):
+            if (
+                earlier.over
+                and gap(earlier.over, later.rows[0])[0] > 0
+                and (end := rows.index(earlier.over) + 1) > begin
+            ):
                 yield node, rows[begin:end]
                 begin = end
         yield node, rows[begin:]
@@ -124,31 +130,31 @@ def _computed(row: Row) -> bool:
 
 def _refused(rows: Sequence[Row]) -> Iterator[_Refused]:
     """Yield the block that each burst of rejections ends with. A node stays stuck at it however rarely it retries."""
-    refused = [row for row in rows if row.kind == "bad-block"]
-    unit, blocks = "block", [row for row in refused if whole(row, "block")]
+    rejected_rows = [row for row in rows if row.kind == "bad-block"]
+    unit, blocks = "block", [row for row in rejected_rows if whole(row, "block")]
     if not blocks:
-        unit, blocks = "slot", [row for row in refused if whole(row, "slot") and _computed(row)]
+        unit, blocks = "slot", [row for row in rejected_rows if whole(row, "slot") and _computed(row)]
     blocks = [row for row in blocks if row.dated] or blocks
     by_block = grouped(blocks, lambda row: whole(row, unit))
     for block in dict.fromkeys(whole(burst[-1], unit) for burst in split(blocks)):
-        own = RowBurst(by_block[block])
-        past = (row for row in rows if row.kind != "bad-block" and whole(row, unit) >= block)
-        own.recovery = next((row for row in past if gap(own[-1], row)[0] > 0), None)
-        yield _Refused(unit, block, own, own.recovery)
+        block_rows = RowBurst(by_block[block])
+        progress = (row for row in rows if row.kind != "bad-block" and whole(row, unit) >= block)
+        block_rows.recovery = next((row for row in progress if gap(block_rows[-1], row)[0] > 0), None)
+        yield _Refused(unit, block, block_rows, block_rows.recovery)
 
 
 def _stands(refused: _Refused, rows: Sequence[Row]) -> str:
-    """Says at which block a node stands, since when, and that it tried again."""
+    """Describe the block at which a node is stuck, since when, and its retries."""
     first = refused.rows[0]
     last = refused.rows[-1]
-    stands, refuses = ("was stuck", "rejected") if refused.over else ("is stuck", "rejects")
+    stuck, rejects = ("was stuck", "rejected") if refused.over else ("is stuck", "rejects")
     block = f"{refused.unit} {refused.block}"
-    text = f"{stands} at {refused.unit} {refused.block - 1}{at(first, 'since')}: it {refuses} {block}"
+    text = f"{stuck} at {refused.unit} {refused.block - 1}{at(first, 'since')}: it {rejects} {block}"
     if refused.again:
-        started = any(
+        restarted = any(
             row.kind == "started" and row.dated and first.time < row.time < last.time for row in rows
         )
-        text += f", and the same {refused.unit} {'after a restart' if started else 'again'}"
+        text += f", and the same {refused.unit} {'after a restart' if restarted else 'again'}"
         if not first.dated:
             return text
         if day(last.time) == day(first.time):
@@ -164,10 +170,10 @@ def _follows_not(behind: Sequence[Row]) -> str:
 
 
 def _consequence(rows: Sequence[Row]) -> str:
-    """Says what time-outs between the two clients of Ethereum come from, and that the one asked is there."""
-    silent = [row for row in rows if row.kind == "timeout" and row.actor not in _EXECUTES]
-    if not silent:
+    """Describe Engine API timeouts as a consequence, and name the execution clients that are still running."""
+    timeouts = [row for row in rows if row.kind == "timeout" and row.actor not in _EXECUTES]
+    if not timeouts:
         return ""
-    asked = sorted({row.actor for row in rows if row.actor in _EXECUTES and row.kind != "crash"})
-    there = f": {joined(asked)} is running" if asked else ""
-    return f"; the timeouts of the engine call ({times(len(silent))}) are a consequence{there}"
+    running = sorted({row.actor for row in rows if row.actor in _EXECUTES and row.kind != "crash"})
+    running_note = f": {joined(running)} is running" if running else ""
+    return f"; the timeouts of the engine call ({times(len(timeouts))}) are a consequence{running_note}"

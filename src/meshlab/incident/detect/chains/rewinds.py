@@ -1,4 +1,4 @@
-"""Nodes of a chain that were not stopped cleanly, and went back: from where, to where, and what they replay."""
+"""Detect chain nodes that rewound to an earlier block, usually after an unclean shutdown."""
 
 from __future__ import annotations
 
@@ -15,20 +15,20 @@ from meshlab.model.states import State
 from meshlab.model.units import duration
 
 REORGANISED = 64
-"""Blocks that a chain itself takes back at most: what goes back further lost them (two epochs of Ethereum)."""
+"""The deepest normal reorg: two Ethereum epochs. A deeper rewind means that the node lost blocks."""
 CAUGHT_UP_S = 600.0
-"""A node whose newest block is younger has caught up: clients import in batches, and leave out the age of new ones."""
+"""A node with less lag has caught up. Clients import in batches and omit the age of recent blocks."""
 PACE_S = 900.0
-"""A pace that was held for less says nothing of the days to come."""
+"""A sync rate measured over a shorter time is too noisy to extrapolate."""
 AROUND_S = 60.0
-"""What is said of one end of a process is said within so many seconds."""
+"""All reports of one process exit fall within this time."""
 _ENDS = ("oom-kill", "killed", "crash", "booted", "stopped")
-"""How a run can end, the most telling first."""
+"""Row kinds that end a process, most informative first."""
 
 
 @dataclass(frozen=True)
 class _Rewind:
-    """One time that a node went back: what it said before, while and after it did."""
+    """The rows that a node logged before, during and after one rewind."""
 
     before: Sequence[Row]
     back: Sequence[Row]
@@ -36,79 +36,90 @@ class _Rewind:
 
     @property
     def start(self) -> int:
-        """The block from which it went back; 0 where none is told."""
-        told = [whole(row, "from_block") for row in self.back]
+        """The height before the rewind, or 0 if unknown."""
+        reported = [whole(row, "from_block") for row in self.back]
         last = [whole(row, "block") for row in reversed(self.before) if row.kind == "state"]
-        return next((block for block in (*told, *last) if block), 0)
+        return next((block for block in (*reported, *last) if block), 0)
 
     @property
     def landed(self) -> int:
-        """The block to which it went back; 0 where none is told yet."""
-        told = [whole(row, "to_block") for row in self.back]
+        """The height after the rewind, or 0 if unknown."""
+        reported = [whole(row, "to_block") for row in self.back]
         loaded = next((block for row in self.after if (block := whole(row, "block"))), 0)
-        return min((block for block in (*told, loaded) if block), default=0)
+        return min((block for block in (*reported, loaded) if block), default=0)
 
     @property
     def lost_state(self) -> bool:
-        """Whether the state of the newest blocks was not there, as go-ethereum says it."""
+        """Whether go-ethereum reported its head state as missing."""
         return any(whole(row, "from_block") and not whole(row, "to_block") for row in self.back)
 
 
 def unclean(evidence: Evidence) -> Iterator[Finding]:
-    """A node that lost what it held in memory, went back to the last state on its disk, and replays from there.
+    """Detect nodes that lost their in-memory state and replay the chain from the last state on disk.
 
-    go-ethereum writes the state of the chain to its disk now and then only (core/blockchain.go: ``Head state missing,
-    repairing``). Its ``Unclean shutdown detected`` names every run that ever ended so, also long ago, each with a time
-    that is none of now (internal/shutdowncheck), so alone it tells nothing.
+    go-ethereum flushes its state only periodically (core/blockchain.go: ``Head state missing, repairing``). Its
+    ``Unclean shutdown detected`` message also lists old shutdowns with their old timestamps
+    (internal/shutdowncheck), so that message alone is not evidence.
     """
     kinds = ("unclean-stop", "rewind", "chain-behind", "state", *_ENDS)
     for node, rows in nodes(evidence, evidence.of(*kinds)).items():
-        for one in _rewinds(rows):
-            blocks = one.start - one.landed
-            if not one.start or (one.landed and blocks < REORGANISED):
+        for rewind in _rewinds(rows):
+            blocks = rewind.start - rewind.landed
+            if not rewind.start or (rewind.landed and blocks < REORGANISED):
                 continue
-            ended = _ended(evidence, node, one)
-            text = f"{called(one.back[0], node)} "
-            text += f"{_how(ended)}{_late(rows, ended)} and " if ended else ""
-            if one.lost_state:
-                text += f"lost its in-memory state: head state missing at block {one.start:,}"
-                text += f"; it rewound {blocks:,} blocks, to {one.landed:,}" if one.landed else ""
+            exit_row = _ended(evidence, node, rewind)
+            text = f"{called(rewind.back[0], node)} "
+            text += f"{_how(exit_row)}{_late(rows, exit_row)} and " if exit_row else ""
+            if rewind.lost_state:
+                text += f"lost its in-memory state: head state missing at block {rewind.start:,}"
+                text += f"; it rewound {blocks:,} blocks, to {rewind.landed:,}" if rewind.landed else ""
             else:
-                text += f"rewound {blocks:,} blocks, from {one.start:,} to {one.landed:,}"
-            replayed = next((age for row in one.after if (age := number(row, "behind_s"))), 0.0)
-            text += f", and replays {long(replayed)} of the chain" if replayed else ""
-            done = _caught_up(one.after)
-            text += f"; it had caught up{at(done, 'by')}" if done else _pace(one.after)
-            detected = [row for row in one.before if row.kind == "unclean-stop"]
-            kind = "unclean-shutdown" if (ended.kind != "stopped" if ended else detected) else "rewind"
-            start = moment(ended if ended and ended.dated else one.back[0])
-            end = moment(done) if done else None
-            proof = places([*([ended] if ended else []), one.back[0], *one.after[:1], *one.back, *detected])
+                text += f"rewound {blocks:,} blocks, from {rewind.start:,} to {rewind.landed:,}"
+            replay_s = next((age for row in rewind.after if (age := number(row, "behind_s"))), 0.0)
+            text += f", and replays {long(replay_s)} of the chain" if replay_s else ""
+            caught_up = _caught_up(rewind.after)
+            text += f"; it had caught up{at(caught_up, 'by')}" if caught_up else _pace(rewind.after)
+            unclean_rows = [row for row in rewind.before if row.kind == "unclean-stop"]
+            is_unclean = exit_row.kind != "stopped" if exit_row else bool(unclean_rows)
+            kind = "unclean-shutdown" if is_unclean else "rewind"
+            start = moment(exit_row if exit_row and exit_row.dated else rewind.back[0])
+            end = moment(caught_up) if caught_up else None
+            proof = places(
+                [
+                    *([exit_row] if exit_row else []),
+                    rewind.back[0],
+                    *rewind.after[:1],
+                    *rewind.back,
+                    *unclean_rows,
+                ]
+            )
             yield Finding(kind, component(evidence, node), text, start, end, State.SYNCING, proof)
 
 
 def _rewinds(rows: Sequence[Row]) -> Iterator[_Rewind]:
-    """Gives the times that a node went back: it told of other things in between."""
-    told = as_said(rows)
+    """Yield each rewind. Consecutive rewind rows of one program belong to the same rewind."""
+    log_rows = as_said(rows)
     starts: list[int] = []
-    last: dict[str, str] = {}
-    for place, row in enumerate(told):
-        if row.kind == "rewind" and last.get(row.actor) != "rewind":
-            starts.append(place)
-        last[row.actor] = row.kind
-    for start, end in pairwise([*starts, len(told)]):
-        back = [row for row in told[start:end] if row.kind == "rewind"]
-        after = [row for row in told[start:end] if row.kind == "chain-behind"]
-        yield _Rewind(told[:start], back, after)
+    last_kind: dict[str, str] = {}
+    for index, row in enumerate(log_rows):
+        if row.kind == "rewind" and last_kind.get(row.actor) != "rewind":
+            starts.append(index)
+        last_kind[row.actor] = row.kind
+    for start, end in pairwise([*starts, len(log_rows)]):
+        during = [row for row in log_rows[start:end] if row.kind == "rewind"]
+        after = [row for row in log_rows[start:end] if row.kind == "chain-behind"]
+        yield _Rewind(log_rows[:start], during, after)
 
 
 def _ended(evidence: Evidence, node: Node, rewind: _Rewind) -> Row | None:
-    """Gives what ended the run before a node went back: what killed it counts, not who noticed that it had stopped."""
-    back = rewind.back[0]
-    boots = [row for row in evidence.of("booted") if row.component == node.machine and row.t_lo < back.t_hi]
-    ends = [row for row in as_said([*rewind.before, *boots]) if row.kind in _ENDS]
-    told = [row for row in ends if not (row.dated and ends[-1].dated) or _near(row, ends[-1])]
-    return min(told, key=lambda row: (_ENDS.index(row.kind), "signal" not in row.keys), default=None)
+    """Return the most informative report of the last exit before a rewind, such as the kill rather than the stop."""
+    rewind_row = rewind.back[0]
+    boots = [
+        row for row in evidence.of("booted") if row.component == node.machine and row.t_lo < rewind_row.t_hi
+    ]
+    exits = [row for row in as_said([*rewind.before, *boots]) if row.kind in _ENDS]
+    latest_exits = [row for row in exits if not (row.dated and exits[-1].dated) or _near(row, exits[-1])]
+    return min(latest_exits, key=lambda row: (_ENDS.index(row.kind), "signal" not in row.keys), default=None)
 
 
 def _near(row: Row, other: Row) -> bool:
@@ -116,7 +127,7 @@ def _near(row: Row, other: Row) -> bool:
 
 
 def _how(row: Row) -> str:
-    """Gives how a process ended, in words; Docker and Kubernetes add 128 to a signal and call that a code."""
+    """Describe how a process exited. Docker and Kubernetes report a signal as exit code 128 + signal."""
     signal = whole(row, "signal") or max(whole(row, "code") - 128, 0)
     when = at(row)
     return {
@@ -128,9 +139,12 @@ def _how(row: Row) -> str:
 
 
 def _late(rows: Sequence[Row], ended: Row) -> str:
-    """Says that a process was killed because it had not stopped in time: the usual cause, and mended by more of it."""
-    late = [row for row in rows if "phase" in row.keys and _near(row, ended)]
-    return " after its grace period expired" if late and ended.kind == "killed" else ""
+    """Return a clause if the process was killed when its grace period expired.
+
+    This is the usual cause, and a longer grace period fixes it.
+    """
+    timeouts = [row for row in rows if "phase" in row.keys and _near(row, ended)]
+    return " after its grace period expired" if timeouts and ended.kind == "killed" else ""
 
 
 def _caught_up(after: Sequence[Row]) -> Row | None:
@@ -139,20 +153,20 @@ def _caught_up(after: Sequence[Row]) -> Row | None:
 
 
 def _pace(after: Sequence[Row]) -> str:
-    """Says how long a node needs until it has caught up, at the pace of its log."""
-    told = [row for row in after if number(row, "behind_s") and row.dated]
-    if len(told) < 2 or told[-1].time - told[0].time < PACE_S:
+    """Estimate the remaining catch-up time from the logged sync rate."""
+    lag_rows = [row for row in after if number(row, "behind_s") and row.dated]
+    if len(lag_rows) < 2 or lag_rows[-1].time - lag_rows[0].time < PACE_S:
         return ""
-    nearer = number(told[0], "behind_s") - number(told[-1], "behind_s")
-    passed = told[-1].time - told[0].time
-    if nearer <= 0:
+    gained_s = number(lag_rows[0], "behind_s") - number(lag_rows[-1], "behind_s")
+    elapsed_s = lag_rows[-1].time - lag_rows[0].time
+    if gained_s <= 0:
         return "; it is not catching up"
-    left = number(told[-1], "behind_s") * passed / nearer
-    return f"; at this rate it needs {long(left)} more"
+    remaining_s = number(lag_rows[-1], "behind_s") * elapsed_s / gained_s
+    return f"; at this rate it needs {long(remaining_s)} more"
 
 
 def long(seconds: float) -> str:
-    """Gives a long time in the two units that count.
+    """Format a duration in its two largest units.
 
     Examples
     --------
@@ -164,4 +178,6 @@ def long(seconds: float) -> str:
     minutes = int(seconds // 60 % 60)
     if days:
         return f"{days} day{'s' * (days > 1)}" + (f" {hours} h" if hours else "")
-    return f"{hours} h" + (f" {minutes} min" if minutes else "") if hours else duration(seconds)
+    if hours:
+        return f"{hours} h" + (f" {minutes} min" if minutes else "")
+    return duration(seconds)

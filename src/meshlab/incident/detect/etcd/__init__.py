@@ -1,1 +1,4 @@
-"""What etcd's logs and lists make together: who led, whose disk was slow, who is a member and how many may fail."""
+"""Detectors for etcd: elections, slow disks, storage alarms, lost peers and membership.
+
+Start with `configuration` and `leaders`, which reconstruct the history that the other modules use.
+"""

@@ -1,4 +1,4 @@
-"""Who was a member of etcd, as lists and raft's own configuration say it, and how many of them may fail."""
+"""Reconstruct etcd membership from member lists and Raft logs, and describe its fault tolerance."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _BEFORE = re.compile(r"(?<![a-z])(?:before|old|prev|previous|earlier)(?![a-z])")
 
 @dataclass(frozen=True)
 class Members:
-    """The members at one time, by their ids, with the lines that say them."""
+    """The member ids at one point in time, and the rows that list them."""
 
     voters: frozenset[str]
     learners: frozenset[str]
@@ -24,34 +24,34 @@ class Members:
 
 
 def configurations(evidence: Evidence) -> list[Members]:
-    """Gives what is known of the members, the latest last.
+    """Return all known memberships, oldest first.
 
-    A list has no time of its own. People make one when something is wrong: it is later than what logs say, unless its
-    file says that it was before.
+    A member list has no timestamp. Operators capture one during an incident, so it is assumed to be newer than
+    the logs unless its file name marks it as earlier.
     """
     rows = [row for row in evidence.of("membership", by="etcd") if "status" in row.keys]
     rows.sort(key=lambda row: (row.source, row.line))
-    lists = [_listed(one) for one in member_lists(rows, lambda row: row.keys["member"])]
+    lists = [_listed(listing) for listing in member_lists(rows, lambda row: row.keys["member"])]
     raft = [
         Members(frozenset(row.keys["voters"]), frozenset(row.keys.get("learners", ())), (row,))
         for row in evidence.of("membership")
         if row.actor == "etcd" and row.keys.get("voters")
     ]
-    early = [one for one in lists if is_early(one)]
-    return [*early, *raft, *(one for one in lists if one not in early)]
+    early = [listing for listing in lists if is_early(listing)]
+    return [*early, *raft, *(listing for listing in lists if listing not in early)]
 
 
 def voters(evidence: Evidence) -> int:
-    """Gives how many voters etcd has: as last said, else as designed; 0 where nobody says."""
-    known = configurations(evidence)
-    if known:
-        return len(known[-1].voters)
-    designed = "etcd" in evidence.topology and evidence.topology.origin != ORIGIN
-    return len(evidence.topology.raft_group("etcd").voters) if designed else 0
+    """Return the number of voters in the latest membership, else in the spec, else 0."""
+    memberships = configurations(evidence)
+    if memberships:
+        return len(memberships[-1].voters)
+    in_spec = "etcd" in evidence.topology and evidence.topology.origin != ORIGIN
+    return len(evidence.topology.raft_group("etcd").voters) if in_spec else 0
 
 
 def is_early(members: Members) -> bool:
-    """Tells whether the file of a list says that it was made before."""
+    """Return whether the file name of a member list contains a word such as ``before`` or ``old``."""
     return bool(_BEFORE.search(members.rows[0].source.lower()))
 
 
@@ -71,18 +71,18 @@ def _listed(rows: dict[str, Row]) -> Members:
 
 
 def margin(count: int, away: int = 0) -> str:
-    """Gives how many voters etcd has, and how many of them may still fail, as a part of a sentence."""
-    left = count - away
+    """Return a clause with the number of available voters and how many more may fail."""
+    available = count - away
     needed = count // 2 + 1
-    who = f"{left} of {counted(count, 'voter')}" if away else counted(count, "voter")
-    if left == needed > 1:
-        who += f", and {'both' if left == 2 else 'all of them'} are needed"
-    return f"etcd has {who}: {spare(count, away)}"
+    voters_text = f"{available} of {counted(count, 'voter')}" if away else counted(count, "voter")
+    if available == needed > 1:
+        voters_text += f", and {'both' if available == 2 else 'all of them'} are needed"
+    return f"etcd has {voters_text}: {spare(count, away)}"
 
 
 def spare(count: int, away: int = 0) -> str:
-    """Gives how many voters may still fail: more than half must answer, whether the others ever will or not."""
-    more = count - away - (count // 2 + 1)
-    if more < 0:
+    """Describe how many more voters may fail. Quorum is a majority of all voters, including dead ones."""
+    tolerated = count - away - (count // 2 + 1)
+    if tolerated < 0:
         return f"{count // 2 + 1} are needed, so there is no quorum"
-    return f"{more} more may fail" if more else "one more failure loses quorum"
+    return f"{tolerated} more may fail" if tolerated else "one more failure loses quorum"

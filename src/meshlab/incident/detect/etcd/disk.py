@@ -1,4 +1,4 @@
-"""etcd's disk: syncs that took too long, and what the leader could not do meanwhile."""
+"""Detect slow disk syncs, late heartbeats and slow requests in etcd logs."""
 
 from __future__ import annotations
 
@@ -11,55 +11,56 @@ from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, distin
 from meshlab.model.units import duration
 
 FOLLOWS_S = 10.0
-"""An election that a stalled leader caused is over within a few election time-outs (1 s as Talos sets it)."""
+"""An election caused by a stalled leader completes within a few election timeouts (1 s each on Talos)."""
 SLOW_S = 1.0
-"""An answer that takes so long is felt by whoever asked; etcd speaks of those that take a tenth of it."""
+"""Clients notice requests that take this long. etcd logs those over 100 ms."""
 LATE_S = 0.1
-"""Heartbeats that are later than this missed another whole interval (100 ms); less is noise of a busy machine."""
+"""One full heartbeat interval. Shorter delays are noise on a busy machine."""
 
 
 def slow_disk(evidence: Evidence) -> Iterator[Finding]:
-    """A disk that etcd waited for more than a second to write its log.
+    """Detect WAL syncs that took over 1 s, and late heartbeats.
 
-    etcd says so of its own syncs (wal/wal.go, ``warnSyncDuration``). Nothing is acknowledged before the log is on the
-    disk, and a leader that waits sends no heartbeats: the others elect another. The network has no part in it.
+    etcd logs its slow syncs (wal/wal.go, ``warnSyncDuration``). It acknowledges nothing until the WAL is on
+    disk. A blocked leader sends no heartbeats, so the followers elect a new one although the network is
+    healthy.
     """
-    led = terms(evidence)
+    leader_terms = terms(evidence)
     for machine, rows in bursts(evidence.of("slow-disk", by="etcd"), subject):
         syncs = distinct(row for row in rows if row.took)
-        late = max((float(row.keys["late"]) for row in rows if row.keys.get("late")), default=0.0)
+        delay_s = max((float(row.keys["late"]) for row in rows if row.keys.get("late")), default=0.0)
         if syncs:
             longest = duration(max(row.took for row in syncs))
             waited = (
                 f"{longest} for it" if len(syncs) == 1 else f"for it {times(len(syncs))}, up to {longest}"
             )
             text = f"the disk of {machine} is slow: etcd waited {waited}"
-        elif late >= LATE_S:
+        elif delay_s >= LATE_S:
             text = f"etcd on {machine} was delayed by a slow disk or a busy CPU"
         else:
             continue
-        if late:
-            text += f"; as leader, it sent heartbeats up to {duration(late)} late"
+        if delay_s:
+            text += f"; as leader, it sent heartbeats up to {duration(delay_s)} late"
         slow = syncs or [row for row in rows if row.keys.get("late")]
         start, end = lasted(row for row in slow if row.dated) if slow[0].dated else (UNKNOWN, None)
-        followed = [
+        elections = [
             term
-            for term in led
+            for term in leader_terms
             if end
             and term.before == machine != term.leader
             and start[0] < term.since.time < end[1] + FOLLOWS_S
         ]
-        if followed:
-            text += f"; {followed[0].leader} was elected in its place (term {followed[0].number})"
-            if len(followed) > 1:
-                text += f", the first of {counted(len(followed), 'such election')}"
-        cited = [*sorted(slow, key=lambda row: -row.took), *(term.since for term in followed)]
+        if elections:
+            text += f"; {elections[0].leader} was elected in its place (term {elections[0].number})"
+            if len(elections) > 1:
+                text += f", the first of {counted(len(elections), 'such election')}"
+        cited = [*sorted(slow, key=lambda row: -row.took), *(term.since for term in elections)]
         fault = "slow-disk" if syncs else "late-heartbeats"
         yield finding(fault, machine, text, cited, start=start, end=end, count=len(slow))
 
 
 def slow_answers(evidence: Evidence) -> Iterator[Finding]:
-    """Requests that etcd took long for, where it says nothing of its disk: that, its processor, or large requests."""
+    """Detect slow requests without a slow-sync warning. The cause may be the disk, the CPU or large requests."""
     for machine, rows in bursts(distinct(evidence.of("slow", by="etcd")), subject):
         # A busy member logs requests over 100 ms all day; only the slowest ones delimit a burst.
         for slow in split(row for row in rows if row.took >= SLOW_S):

@@ -1,4 +1,4 @@
-"""Learners of etcd that do not become voters, and who waits for them."""
+"""Detect etcd learners that are not promoted, and the machines that they block from joining."""
 
 from __future__ import annotations
 
@@ -16,22 +16,22 @@ from meshlab.model.states import State
 from meshlab.model.units import duration
 
 SOON_S = 30.0
-"""A learner that joins is refused a few times until it has caught up: that is how joining looks."""
+"""In a normal join, promotion is rejected a few times until the learner has caught up."""
 
 
 def stuck(evidence: Evidence) -> Iterator[Finding]:
-    """A learner that is not promoted: it answers, has the data and no vote.
+    """Detect learners that replicate the data but never become voters.
 
-    etcd takes one learner at a time (``--max-learners`` 1), so the next member cannot join before this one is
-    promoted or removed. Until then the voters are as few as they were.
+    etcd allows one learner at a time (``--max-learners`` 1). No other member can join until that learner is
+    promoted or removed, so the number of voters cannot grow.
     """
-    known = configurations(evidence)
+    memberships = configurations(evidence)
     learners = {}
     waiting = {}
     for name, burst in bursts(_roles(evidence), subject, math.inf, ("promoted",)):
         if burst.recovery and not burst.transient:
             yield finding("learner-stuck", name, f"{name} was a learner{at(burst.recovery, 'until')}", burst)
-        elif not burst.recovery and not (known and name in map(evidence.name, known[-1].voters)):
+        elif not burst.recovery and not (memberships and name in map(evidence.name, memberships[-1].voters)):
             learners[name] = burst
     for machine, burst in _waiting(evidence):
         if learners and not burst.recovery:
@@ -42,25 +42,28 @@ def stuck(evidence: Evidence) -> Iterator[Finding]:
     if not learners:
         return
     refused = evidence.of("learner-stuck")
-    rows = [row for found in learners.values() for row in found]
-    lasted = _lasted(evidence, set(learners), rows, refused)
+    rows = [row for learner_rows in learners.values() for row in learner_rows]
+    duration_s = _lasted(evidence, set(learners), rows, refused)
     blocked = [row for row in refused if row.keys.get("blocked")]
     start, _ = span(rows)
-    if not blocked and lasted < SOON_S and start != UNKNOWN:
+    if not blocked and duration_s < SOON_S and start != UNKNOWN:
         return
     names = sorted(learners)
     text = f"{joined(names)} {'is a learner' if len(names) == 1 else 'are learners'} without a vote"
-    if lasted > 0:
-        text += f", and was not promoted in the {duration(round(lasted))} covered by the evidence"
+    if duration_s > 0:
+        text += f", and was not promoted in the {duration(round(duration_s))} covered by the evidence"
     others = sorted(waiting.keys() - learners.keys())
     if others:
         text += f"; {joined(others)} {'waits' if len(others) == 1 else 'wait'} for it"
     if blocked:
         text += '; etcd accepts no further learner ("too many learner members")'
-    if known and known[-1].voters:
-        voters = len(known[-1].voters)
-        text += f"; etcd has {counted(voters, 'voter')}, {counted(len(names), 'learner')}: {spare(voters)}"
-    kind = "learner-stuck" if refused or lasted >= SOON_S else "membership"
+    if memberships and memberships[-1].voters:
+        voters = len(memberships[-1].voters)
+        text += (
+            f"; etcd has {counted(voters, 'voter')}, "
+            f"{counted(len(names), 'learner')}: {spare(voters)}"
+        )
+    kind = "learner-stuck" if refused or duration_s >= SOON_S else "membership"
     proof = places([*rows[:1], *blocked[:2], *refused[:1], *rows[1:]])
     yield Finding(kind, names[0], text, start, None, State.DEGRADED, proof)
 
@@ -68,30 +71,33 @@ def stuck(evidence: Evidence) -> Iterator[Finding]:
 def _roles(evidence: Evidence) -> Iterator[Row]:
     """Yield a row of kind ``learner`` for each mention of a learner, and ``promoted`` when it stops being one."""
     for row in as_said(evidence.of("membership", "state", "unhealthy")):
-        learner = row.keys.get("learner", row.keys.get("is learner")) in (True, "true")
-        own = row.component if (row.kind, row.actor) == ("unhealthy", "talos") else row.keys.get("member")
-        for member in filter(None, row.keys.get("learners") or [own] * learner):
+        is_learner = row.keys.get("learner", row.keys.get("is learner")) in (True, "true")
+        row_member = (
+            row.component if (row.kind, row.actor) == ("unhealthy", "talos") else row.keys.get("member")
+        )
+        for member in filter(None, row.keys.get("learners") or [row_member] * is_learner):
             yield replace(row, kind="learner", component=evidence.name(member))
-        if row.keys.get("promoted") or (own and row.keys.get("change") in ("promoted", "removed")):
-            yield replace(row, kind="promoted", component=evidence.name(own or row.component))
+        if row.keys.get("promoted") or (row_member and row.keys.get("change") in ("promoted", "removed")):
+            yield replace(row, kind="promoted", component=evidence.name(row_member or row.component))
 
 
 def _lasted(evidence: Evidence, learners: set[str], rows: Sequence[Row], refused: Sequence[Row]) -> float:
-    """Gives for how many seconds somebody is a learner at least: by stamps, or by what talosctl says."""
-    start, (_, end) = span(rows)[0], span(refused)
-    by_stamps = end[0] - start[1] if end and start != UNKNOWN else 0.0
+    """Return a lower bound on the time as a learner, from timestamps or the ages that talosctl reports."""
+    start, _ = span(rows)
+    _, end = span(refused)
+    logged_s = end[0] - start[1] if end and start != UNKNOWN else 0.0
     checks = (
         row for row in evidence.of("unhealthy") if row.keys.get("learner") and row.component in learners
     )
-    return max([by_stamps, *(number(row, "ago") for row in checks)])
+    return max([logged_s, *(number(row, "ago") for row in checks)])
 
 
 def _waiting(evidence: Evidence) -> list[tuple[str, RowBurst]]:
     """Return the periods in which a node was refused as a further learner, until its etcd became healthy."""
     rows = evidence.of("learner-stuck", "healthy", by="talos")
-    own = (
+    relevant = (
         row
         for row in rows
         if row.keys.get("blocked") or (row.kind, row.keys.get("service")) == ("healthy", "etcd")
     )
-    return bursts(as_said(own), subject, math.inf, ("healthy",))
+    return bursts(as_said(relevant), subject, math.inf, ("healthy",))

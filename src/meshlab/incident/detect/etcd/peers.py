@@ -1,4 +1,4 @@
-"""Members of etcd that the others do not reach any more, and whether etcd goes on without them."""
+"""Detect etcd members that their peers cannot reach, from logs and from metrics."""
 
 from __future__ import annotations
 
@@ -14,91 +14,101 @@ from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
 
 SCRAPES_S = 60.0
-"""Targets are read at moments of their own, by default once a minute."""
+"""The Prometheus default. Each target is scraped at a different offset."""
 _DISCONNECTED = "etcd_network_disconnected_peers_total"
 
 
 def unreached(evidence: Evidence) -> Iterator[Finding]:
-    """Members that the others lost, for minutes or until the logs end, with what is left.
+    """Detect members that were unreachable for minutes, or until the logs end.
 
-    That etcd goes on is said only where a leader was elected after the loss: that takes more than half of the votes.
-    How many are left is not known from one member that may itself be cut off.
-    Why they are away this does not tell: their machines may be down, stopped, or only not reached from there.
+    The remaining quorum is reported only after a later election or if a majority reports the loss, because a
+    single reporter may itself be partitioned. The finding does not distinguish a stopped machine from a network
+    failure.
     """
     logged = [
         row for row in evidence.of("peer-lost", "peer-back", by="etcd") if row.dated and row.keys.get("peer")
     ]
 
-    def peer(row: Row) -> str:
+    def get_peer(row: Row) -> str:
         return evidence.name(row.keys["peer"])
 
-    latest = {(peer(row), row.component): row.kind for row in logged}
-    reached = {name for (name, _), kind in latest.items() if kind == "peer-back"}
-    # The last change counts: who was removed may be back.
+    latest = {(get_peer(row), row.component): row.kind for row in logged}
+    reconnected = {name for (name, _), kind in latest.items() if kind == "peer-back"}
+    # Use the latest change, because a removed member may have rejoined.
     changed = {
         evidence.name(row.keys["member"]): row.keys["change"]
         for row in as_said(evidence.of("membership"))
         if row.keys.get("change") and row.keys.get("member")
     }
-    strangers = {name for name, change in changed.items() if change in ("returned", "removed", "refused")}
+    former_members = {
+        name for name, change in changed.items() if change in ("returned", "removed", "refused")
+    }
     lost = (
         rows
-        for name, rows in bursts(logged, peer, math.inf, ("peer-back",))
-        if not rows.transient and name not in strangers
-        if rows.recovery or not (name in reached or _speaks(evidence, name, rows[0]))
+        for name, rows in bursts(logged, get_peer, math.inf, ("peer-back",))
+        if not rows.transient and name not in former_members
+        if rows.recovery or not (name in reconnected or _speaks(evidence, name, rows[0]))
     )
-    count = voters(evidence)
+    voter_count = voters(evidence)
     elections = terms(evidence)
     for periods in concurrent(lost):
         rows = merged(periods)
-        onsets = [one[0] for one in periods]
-        names = sorted(set(map(peer, onsets)))
+        onsets = [period[0] for period in periods]
+        names = sorted(set(map(get_peer, onsets)))
         reporters = sorted(set(map(subject, rows)))
         text = f"{joined(reporters)} lost contact with etcd on {joined(names)}"
-        led = [term for term in elections if onsets[-1].time < term.since.time and not rows.recovery]
-        text += f"; {led[-1].leader} has been leader since (term {led[-1].number})" if led else ""
+        later_terms = [term for term in elections if onsets[-1].time < term.since.time and not rows.recovery]
+        text += (
+            f"; {later_terms[-1].leader} has been leader since (term {later_terms[-1].number})"
+            if later_terms
+            else ""
+        )
         if rows.recovery:
             text += at(rows.recovery, "until")
-        elif count and (led or len(reporters) > count // 2):
-            text += f"; {margin(count, len(names))}"
-        proof = places([*onsets, *(term.since for term in led[-1:])])
+        elif voter_count and (later_terms or len(reporters) > voter_count // 2):
+            text += f"; {margin(voter_count, len(names))}"
+        proof = places([*onsets, *(term.since for term in later_terms[-1:])])
         yield finding("peer-lost", names[0] if len(names) == 1 else "etcd", text, rows, proof=proof)
 
 
 def by_metrics(evidence: Evidence) -> Iterator[Finding]:
-    """Members that Prometheus ceased to read at the time at which others lost a peer, or saw another leader.
+    """Detect members whose scrapes began to fail when other members lost a peer or saw a leader change.
 
-    That it reads none alone may be its own trouble. Where logs of etcd tell of lost peers, they say it better.
+    A failed scrape alone may be a Prometheus problem. If etcd's logs report the loss, they take precedence.
     """
     measured = [row for row in evidence.rows if row.actor == "prometheus" and row.dated]
     members = {row.keys["target"] for row in measured if str(row.keys.get("metric")).startswith("etcd_")}
-    up = [row for row in measured if row.keys.get("metric") == "up" and row.keys["target"] in members]
-    noticed = [row for row in measured if row.kind in ("peer-lost", "leader-known")]
+    scrapes = [row for row in measured if row.keys.get("metric") == "up" and row.keys["target"] in members]
+    peer_events = [row for row in measured if row.kind in ("peer-lost", "leader-known")]
     counters = (row for row in reversed(measured) if row.keys.get("metric") == _DISCONNECTED)
-    born = {row.keys["series"]: row for row in counters}
-    read = [row for row in up if row.keys.get("value")]
-    # A counter with labels is not there until it counts one: it is never seen to rise from 0.
-    noticed += [
+    first_samples = {row.keys["series"]: row for row in counters}
+    successful = [row for row in scrapes if row.keys.get("value")]
+    # A labelled counter first appears with the value 1, so it is never seen rising from 0.
+    peer_events += [
         row
-        for row in born.values()
-        if any(one.keys["target"] == row.keys["target"] and one.time < row.time for one in read)
+        for row in first_samples.values()
+        if any(
+            scrape.keys["target"] == row.keys["target"] and scrape.time < row.time for scrape in successful
+        )
     ]
-    for lost in (row for row in up if row.keys.get("first") == 1 and row.keys.get("low") == 0):
+    for lost in (row for row in scrapes if row.keys.get("first") == 1 and row.keys.get("low") == 0):
         target = lost.keys["target"]
         others = [
-            row for row in noticed if row.keys["target"] != target and abs(row.time - lost.time) <= SCRAPES_S
+            row
+            for row in peer_events
+            if row.keys["target"] != target and abs(row.time - lost.time) <= SCRAPES_S
         ]
         if not others or evidence.around([lost], "peer-lost", by="etcd"):
             continue
-        back = any(row.keys["target"] == target and row.time >= lost.time for row in read)
+        recovered = any(row.keys["target"] == target and row.time >= lost.time for row in successful)
         text = f"scrapes of etcd on {lost.component} began to fail when"
         text += f" {joined(sorted({row.component for row in others}))} lost a peer or saw a leader change"
         start = (lost.t_lo - SCRAPES_S, lost.t_hi)
         last = lost.time + lost.took
-        end = (last - SCRAPES_S, last + SCRAPES_S) if back else None
+        end = (last - SCRAPES_S, last + SCRAPES_S) if recovered else None
         yield Finding("peer-lost", lost.component, text, start, end, State.DEGRADED, places([lost, *others]))
 
 
 def _speaks(evidence: Evidence, machine: str, lost: Row) -> bool:
-    """Tells whether the log of a member's own etcd goes on after the others lost it."""
+    """Return whether a member's etcd log continues after its peers lost it."""
     return any(row.actor == "etcd" and row.dated and row.t_lo > lost.t_hi for row in evidence.about(machine))

@@ -1,4 +1,4 @@
-"""etcd's storage: a database that is full, and whether of data or of holes; a disk that is; copies that differ."""
+"""Detect etcd storage faults: NOSPACE and CORRUPT alarms, fragmentation and damaged data files."""
 
 from __future__ import annotations
 
@@ -14,33 +14,33 @@ from meshlab.incident.store.rows import Row, ordered
 from meshlab.model.units import UnitError, parse
 
 HOLES = 3.0
-"""How many times as large as its data a database is where it is mostly holes."""
+"""A database more than this many times the size of its data is reported as fragmented."""
 START_S = 60.0
-"""From reading its log until a member first hears the leader, at most; an estimate."""
+"""The estimated maximum time from reading the WAL to the first message from the leader."""
 
 
 def nospace(evidence: Evidence) -> Iterator[Finding]:
-    """An alarm NOSPACE: one member raises it, all refuse writes, and only people end it.
+    """Detect NOSPACE alarms. One member raises the alarm, and all reject writes until an operator disarms it.
 
-    etcd goes on with leader and reads (etcd 3.5, server/etcdserver/apply.go, ``applierV3Capped``). Where a database is
-    many times as large as what is in use, or as another member's of the same data, the space is holes: compacting frees
-    none of it, defragmenting does.
+    Elections and reads still work (etcd 3.5, server/etcdserver/apply.go, ``applierV3Capped``). A database is
+    fragmented if it is much larger than its size in use or than another member's. Only defragmentation frees
+    that space; compaction does not.
     """
-    own = [row for row in evidence.of("nospace", by="etcd") if not row.keys.get("device")]
-    clients = [row for row in evidence.of("nospace") if row.actor != "etcd" and row.keys.get("database")]
-    for members, rows in _alarms(evidence, "NOSPACE", own + clients):
-        who = f" on {joined(members)}" if members else ""
-        text = f"etcd rejects writes: alarm NOSPACE{who}; reads and elections still work"
-        if holes := _holes(evidence, [*evidence.of("state"), *rows]):
-            text += f"; {holes}; defragment one member at a time, then disarm the alarm"
+    server_rows = [row for row in evidence.of("nospace", by="etcd") if not row.keys.get("device")]
+    client_rows = [row for row in evidence.of("nospace") if row.actor != "etcd" and row.keys.get("database")]
+    for members, rows in _alarms(evidence, "NOSPACE", server_rows + client_rows):
+        location = f" on {joined(members)}" if members else ""
+        text = f"etcd rejects writes: alarm NOSPACE{location}; reads and elections still work"
+        if fragmentation := _holes(evidence, [*evidence.of("state"), *rows]):
+            text += f"; {fragmentation}; defragment one member at a time, then disarm the alarm"
         yield finding("nospace", "etcd", text, rows, *rows, rows.recovery)
 
 
 def corrupt(evidence: Evidence) -> Iterator[Finding]:
-    """Copies of the data that differ: etcd compares their hashes, and raises an alarm CORRUPT.
+    """Detect hash mismatches between members, for which etcd raises a CORRUPT alarm.
 
-    All members refuse writes and reads then (``applierV3Corrupt``). Which copy is right no hash tells; with three
-    members the two that agree are taken to be.
+    All members then reject reads and writes (``applierV3Corrupt``). Hashes do not show which copy is correct.
+    With three members, the two that agree are assumed to be.
     """
     differing = [row for row in evidence.of("corrupt", by="etcd") if not _own(row)]
     for members, rows in _alarms(evidence, "CORRUPT", differing):
@@ -53,72 +53,74 @@ def corrupt(evidence: Evidence) -> Iterator[Finding]:
 
 
 def damaged(evidence: Evidence) -> Iterator[Finding]:
-    """A member whose own files are damaged or incomplete: it ends when it reads them, and the others are well.
+    """Detect a member that exits because its own files are corrupt or incomplete.
 
-    That comes of a disk that lies or was restored in part, not of etcd's other members. A record that cannot be
-    read is taken for a torn write, and the log is cut there (etcd 3.5, server/wal/repair.go): where that took entries
-    which were acknowledged, the log was damaged and not merely old.
+    The cause is a faulty disk or a partial restore, not another member. etcd treats an unreadable record as a
+    torn write and truncates the WAL there (etcd 3.5, server/wal/repair.go). If that drops acknowledged entries,
+    the WAL was corrupt rather than stale.
     """
     for machine, rows in bursts(filter(_own, distinct(evidence.of("corrupt", by="etcd"))), subject):
         lost = [row for row in rows if row.keys.get("counted")]
         before = evidence.near(lost[0].time, START_S, 0.0, "state") if lost and lost[0].dated else []
-        cut = [row for row in before if row.keys.get("cut") and row.component == machine]
+        truncations = [row for row in before if row.keys.get("cut") and row.component == machine]
         if lost:
-            counted = lost[0].keys["counted"]
+            acked = lost[0].keys["counted"]
             last = lost[0].keys.get("last", 0)
-            text = f"the etcd log on {machine} ends at entry {last}, but it had acknowledged entry {counted}"
+            text = f"the etcd log on {machine} ends at entry {last}, but it had acknowledged entry {acked}"
             text += (
                 ": it could not read the next record and truncated its log there"
-                if cut
+                if truncations
                 else ": its data was lost, deleted or replaced while it remained a member"
             )
         else:
             text = f"the etcd data on {machine} is corrupt or incomplete ({rows[0].keys['damage']})"
             text += ", so the member cannot start"
-        fault = "lost-log" if lost and not cut else "corrupt"
+        fault = "lost-log" if lost and not truncations else "corrupt"
         crashes = evidence.around(rows, "crash")
         exits = [row for row in crashes if row.component == machine and row.keys.get("service") == "etcd"]
-        yield finding(fault, machine, text, rows, *rows[:3], *cut[-1:], *exits[-1:])
+        yield finding(fault, machine, text, rows, *rows[:3], *truncations[-1:], *exits[-1:])
 
 
 def _own(row: Row) -> bool:
-    """Tells whether a line is about the member's own files, and not about how they compare with those of others."""
+    """Return whether a row reports damaged local files, as opposed to a mismatch with other members."""
     return bool(row.keys.get("damage") or row.keys.get("counted"))
 
 
 def _alarms(evidence: Evidence, alarm: str, rows: list[Row]) -> Iterator[tuple[list[str], RowBurst]]:
     """Yield each period of an alarm with its members. If the logs show no disarming, silence ends a period."""
-    ends = [row for row in evidence.of("healthy", by="etcd") if row.dated and row.keys.get("alarm") == alarm]
-    for burst in split(ordered(rows + ends), math.inf if ends else BURST_GAP_S, ("healthy",)):
-        in_flight = any(0 <= burst[0].time + burst.seconds - end.time < START_S for end in ends)
+    disarms = [
+        row for row in evidence.of("healthy", by="etcd") if row.dated and row.keys.get("alarm") == alarm
+    ]
+    for burst in split(ordered(rows + disarms), math.inf if disarms else BURST_GAP_S, ("healthy",)):
+        in_flight = any(0 <= burst[0].time + burst.seconds - disarm.time < START_S for disarm in disarms)
         if values(burst, "alarm") or not in_flight:
             yield sorted(set(map(evidence.name, values(burst, "member"))) - {"0"}), burst
 
 
 def _holes(evidence: Evidence, rows: Sequence[Row]) -> str:
-    """Gives how much of which database is in use, in the numbers of the table; nothing where it is mostly data."""
-    sizes: dict[str, Mapping[str, object]] = {
+    """Describe the fragmentation of the largest database, or return "" if it is mostly data."""
+    statuses: dict[str, Mapping[str, object]] = {
         evidence.name(row.keys.get("member", row.component)): row.keys
         for row in rows
         if row.keys.get("db size")
     }
-    if not sizes:
+    if not statuses:
         return ""
-    size = {name: size_of(str(keys["db size"])) for name, keys in sizes.items()}
-    fullest = max(size, key=size.__getitem__)
-    leanest = min(size, key=size.__getitem__)
-    whole = str(sizes[fullest]["db size"])
-    used = str(sizes[fullest].get("in use", "")).partition(" (")[0]
-    if used and size[fullest] > HOLES * size_of(used) > 0:
-        return f"{used} of {whole} is in use on {fullest}: the rest is fragmentation"
-    if size[fullest] > HOLES * size[leanest] > 0:
-        data = sizes[leanest]["db size"]
-        return f"{fullest} uses {whole} for data that takes {data} on {leanest}: the rest is fragmentation"
+    size_bytes = {name: size_of(str(keys["db size"])) for name, keys in statuses.items()}
+    largest = max(size_bytes, key=size_bytes.__getitem__)
+    smallest = min(size_bytes, key=size_bytes.__getitem__)
+    total = str(statuses[largest]["db size"])
+    used = str(statuses[largest].get("in use", "")).partition(" (")[0]
+    if used and size_bytes[largest] > HOLES * size_of(used) > 0:
+        return f"{used} of {total} is in use on {largest}: the rest is fragmentation"
+    if size_bytes[largest] > HOLES * size_bytes[smallest] > 0:
+        data = statuses[smallest]["db size"]
+        return f"{largest} uses {total} for data that takes {data} on {smallest}: the rest is fragmentation"
     return ""
 
 
 def size_of(text: str) -> float:
-    """Gives the bytes of a size as tables write it (``2.1 GB``); 0 where it is none."""
+    """Parse a size such as ``2.1 GB``. Return 0 if it is invalid."""
     try:
         return parse(text, "size")
     except UnitError:

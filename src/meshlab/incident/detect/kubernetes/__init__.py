@@ -1,1 +1,1 @@
-"""What happened to nodes, pods and API servers of Kubernetes."""
+"""Detectors for Kubernetes `nodes`, `pods` and API servers (`api`). The modules are independent."""

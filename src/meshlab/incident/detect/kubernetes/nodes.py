@@ -1,4 +1,4 @@
-"""Nodes of Kubernetes: who deleted their objects, and which could not renew their lease."""
+"""Detect deleted Node objects and kubelets that cannot renew their lease."""
 
 from __future__ import annotations
 
@@ -14,44 +14,53 @@ from meshlab.model.units import duration
 LOST_S = 40.0
 """``--node-monitor-grace-period``: after this long without a renewal a node is NotReady."""
 AGAIN_S = 120.0
-"""A kubelet that cannot renew its lease says so again by then (five tries of up to 10 s, then a pause of 7 s)."""
+"""A failing kubelet logs again within this time: five attempts of up to 10 s, then a 7 s pause."""
 MOST_TOLD = 8
-"""Nodes that are told one by one; an autoscaler deletes many, and means it."""
+"""A burst with more deletions is reported as one event, because autoscalers delete many nodes on purpose."""
 CONTROLLERS = ("system:serviceaccount:", "system:kube-", "system:cloud-")
-"""How the names of Kubernetes' own programs begin; `system:admin` is a person."""
+"""User name prefixes of Kubernetes controllers. ``system:admin`` is a person."""
 REGISTERED_S = 3600.0
-"""A node that was deleted longer after it had registered was known to everybody."""
+"""A registration longer than this before a deletion is unrelated to it."""
 
 
 def node_deleted(evidence: Evidence) -> Iterator[Finding]:
-    """A Node object that somebody deleted: the machine and its kubelet may be well, Kubernetes has forgotten them.
+    """Detect deleted Node objects. The machine and its kubelet may still be healthy.
 
-    The cloud controller deletes the object of a machine that its cloud does not know, which is so for moments after a
-    launch (kubernetes/kubernetes#81636). kubelet registers once, at its start: until then it finds no node.
+    The cloud controller deletes a Node whose instance it cannot find, which can happen just after launch
+    (kubernetes/kubernetes#81636). The kubelet registers only at startup, so it has no Node until it restarts.
     """
     for burst in split(filter(_is_node, evidence.of("deleted"))):
         nodes = grouped(burst, subject)
         if len(nodes) <= MOST_TOLD:
             yield from (_deleted(evidence, machine, rows) for machine, rows in nodes.items())
         else:
-            whose = sorted(set(map(_who, nodes.values())) - {""})
-            text = f"{len(nodes)} Node objects were deleted{f' by {first(whose)}' * bool(whose)}"
+            deleters = sorted(set(map(_who, nodes.values())) - {""})
+            text = f"{len(nodes)} Node objects were deleted{f' by {first(deleters)}' * bool(deleters)}"
             yield Finding("deleted", "kubernetes-api", text, *span(burst), None, places(burst))
 
 
 def _deleted(evidence: Evidence, machine: str, rows: Sequence[Row]) -> Finding:
-    who, by_cloud, (_, last) = _who(rows), "DeletingNode" in values(rows, "reason"), span(rows)
+    deleter = _who(rows)
+    by_cloud = "DeletingNode" in values(rows, "reason")
+    _, last = span(rows)
     text = f"the Node object of {machine} was deleted"
-    text += f" by {who}" * bool(who) + " (verb delete)" * bool(values(rows, "verb"))
+    if deleter:
+        text += f" by {deleter}"
+    if values(rows, "verb"):
+        text += " (verb delete)"
     if registered := _registered(evidence, machine, rows):
         text += f", {_seconds(gap(*registered)[0])} after it had registered"
     text += ", because the cloud provider did not find its instance" * by_cloud
-    alive = [one for one in evidence.about(machine) if one.actor == "kubelet" and last and one.t_lo > last[0]]
-    text += "; its kubelet is still running" * bool(alive)
-    if any(row.kind == "state" and row.severity == "error" and row.keys.get("node") for row in alive):
+    kubelet_rows = [
+        row for row in evidence.about(machine) if row.actor == "kubelet" and last and row.t_lo > last[0]
+    ]
+    text += "; its kubelet is still running" * bool(kubelet_rows)
+    if any(row.kind == "state" and row.severity == "error" and row.keys.get("node") for row in kubelet_rows):
         text += " and cannot find its Node"
-    fault = "deleted-by-controller" if who.startswith(CONTROLLERS) or by_cloud else "deleted"
-    return finding(fault, machine, text, rows, *rows, registered[0] if registered else None, *alive[:1])
+    fault = "deleted-by-controller" if deleter.startswith(CONTROLLERS) or by_cloud else "deleted"
+    return finding(
+        fault, machine, text, rows, *rows, registered[0] if registered else None, *kubelet_rows[:1]
+    )
 
 
 def _seconds(length: float) -> str:
@@ -59,9 +68,9 @@ def _seconds(length: float) -> str:
 
 
 def _who(rows: Sequence[Row]) -> str:
-    """Gives who deleted something: best by the name that the API server noted."""
-    named = [str(row.keys[key]) for row in rows for key in ("user", "actor", "who") if row.keys.get(key)]
-    return next((name for name in named if ":" in name), named[0] if named else "")
+    """Return who deleted an object, preferring the user name that the API server recorded."""
+    names = [str(row.keys[key]) for row in rows for key in ("user", "actor", "who") if row.keys.get(key)]
+    return next((name for name in names if ":" in name), names[0] if names else "")
 
 
 def _is_node(row: Row) -> bool:
@@ -70,25 +79,30 @@ def _is_node(row: Row) -> bool:
 
 
 def _registered(evidence: Evidence, machine: str, rows: Sequence[Row]) -> tuple[Row, Row] | None:
-    """Gives when a node had registered, with the line of its end that is best held against it: one of the same file."""
-    before = [row for row in evidence.about(machine) if row.keys.get("reason") == "RegisteredNode"]
-    pairs = ((one, other) for one in before for other in rows if 0 <= other.time - one.time < REGISTERED_S)
+    """Return the closest pair of registration and deletion rows, preferring a pair from the same file."""
+    registrations = [row for row in evidence.about(machine) if row.keys.get("reason") == "RegisteredNode"]
+    pairs = (
+        (registration, deletion)
+        for registration in registrations
+        for deletion in rows
+        if 0 <= deletion.time - registration.time < REGISTERED_S
+    )
     return min(
         pairs, key=lambda pair: (pair[0].source != pair[1].source, pair[1].time - pair[0].time), default=None
     )
 
 
 def cut_off(evidence: Evidence) -> Iterator[Finding]:
-    """Nodes whose kubelet could not renew its lease for so long that Kubernetes takes them for lost (40 s).
+    """Detect kubelets that failed to renew their lease for at least `NODE_GRACE_PERIOD_S`.
 
-    The machine may be well: kubelet holds one connection to the API, and one that died without a word is kept until the
-    system gives it up, after up to 15 min (kubernetes/kubernetes#87615).
+    The machine may be healthy. The kubelet uses a single API connection, and keeps a dead one until TCP times
+    out after up to 15 minutes (kubernetes/kubernetes#87615).
     """
     failed = (row for row in evidence.of("lease", by="kubelet") if row.severity in ("error", "warning"))
     for machine, rows in bursts(
         distinct(row for row in failed if not row.keys.get("stale")), subject, AGAIN_S
     ):
         if rows.seconds >= LOST_S:
-            whose = "the kubelet" if machine == "kubelet" else f"the kubelet on {machine}"
-            text = f"{whose} could not renew its lease for {duration(round(rows.seconds))}"
+            label = "the kubelet" if machine == "kubelet" else f"the kubelet on {machine}"
+            text = f"{label} could not renew its lease for {duration(round(rows.seconds))}"
             yield finding("lease", machine, text, rows)

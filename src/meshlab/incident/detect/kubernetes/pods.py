@@ -12,8 +12,10 @@ from meshlab.incident.detect.interface import Evidence, Finding, distinct, momen
 from meshlab.incident.store.rows import Row
 from meshlab.model import Topology
 
-AT_ONCE_S, JOINS_S = 30.0, 900.0
-"""How long a pod may wait for a place without any fault: at any time, and while nodes join (estimates)."""
+AT_ONCE_S = 30.0
+"""The estimated longest normal scheduling delay."""
+JOINS_S = 900.0
+"""The estimated longest normal scheduling delay while a new node joins."""
 
 
 def transient(evidence: Evidence) -> Iterator[Finding]:
@@ -31,48 +33,52 @@ def transient(evidence: Evidence) -> Iterator[Finding]:
 
 
 def _placed_in_time(evidence: Evidence, pending: Sequence[Row]) -> list[Row]:
-    """Gives the scheduler's complaints of pods that it placed at once after all, or as soon as a new node was ready."""
+    """Return the FailedScheduling rows of pods that were scheduled soon after, or once a new node was ready."""
     waits = (row for row in pending if row.keys.get("reason") == "FailedScheduling" and row.dated)
-    of = grouped((row for row in waits if row.keys.get("name")), _which)
-    well = [row for row in evidence.of("healthy") if row.dated]
-    placed = grouped((row for row in well if row.keys.get("reason") == "Scheduled"), _which)
-    were_away = {
+    waits_by_pod = grouped((row for row in waits if row.keys.get("name")), _which)
+    healthy = [row for row in evidence.of("healthy") if row.dated]
+    scheduled = grouped((row for row in healthy if row.keys.get("reason") == "Scheduled"), _which)
+    were_not_ready = {
         row.component for row in evidence.of("unhealthy") if row.keys.get("reason") == "NodeNotReady"
     }
-    joined = [
-        row.time for row in well if row.keys.get("reason") == "NodeReady" and row.component not in were_away
+    join_times = [
+        row.time
+        for row in healthy
+        if row.keys.get("reason") == "NodeReady" and row.component not in were_not_ready
     ]
-    found = []
-    for pod, rows in of.items():
+    normal = []
+    for pod, rows in waits_by_pod.items():
         since = rows[0].time
         # Event times are whole seconds.
-        until = next((row.time for row in placed[pod] if row.time >= rows[-1].time - 1.0), math.inf)
-        joins = any(since <= time <= until for time in joined)
-        if until - since <= (JOINS_S if joins else AT_ONCE_S):
-            found += rows
-    return found
+        until = next((row.time for row in scheduled[pod] if row.time >= rows[-1].time - 1.0), math.inf)
+        node_joined = any(since <= time <= until for time in join_times)
+        if until - since <= (JOINS_S if node_joined else AT_ONCE_S):
+            normal += rows
+    return normal
 
 
 def _which(row: Row) -> tuple[object, ...]:
-    """Gives which pod an event is of: a StatefulSet makes one after another with the same name."""
+    """Identify the pod of an event. The uid is needed because a StatefulSet reuses pod names."""
     return row.keys.get("namespace"), row.keys.get("name"), row.keys.get("uid")
 
 
 def workload_of(pod: str, topology: Topology) -> str:
-    """Gives the workload that a pod is of, as StatefulSets number theirs; nothing where it is none of the design."""
-    name, _, number = pod.rpartition("-")
-    return name if number.isdecimal() and any(one.name == name for one in topology.workloads) else ""
+    """Return the topology workload of a StatefulSet pod named ``NAME-ORDINAL``, or ""."""
+    name, _, ordinal = pod.rpartition("-")
+    return (
+        name if ordinal.isdecimal() and any(workload.name == name for workload in topology.workloads) else ""
+    )
 
 
 def _attached_since(row: Row, attached: Mapping[str, Row]) -> bool:
-    """Tells whether a volume that a pod waited for was attached later. A table has ages only."""
-    name = _VOLUME.search(row.text)
-    then = attached.get(name[1]) if name else None
-    if then is None:
+    """Return whether the volume that a pod waited for was attached later. Table rows have only ages to compare."""
+    match = _VOLUME.search(row.text)
+    attachment = attached.get(match[1]) if match else None
+    if attachment is None:
         return False
-    if row.dated and then.dated:
-        return then.time > row.time
-    ages = row.keys.get("age"), then.keys.get("age")
+    if row.dated and attachment.dated:
+        return attachment.time > row.time
+    ages = row.keys.get("age"), attachment.keys.get("age")
     return None not in ages and ages[0] > ages[1]  # type: ignore[operator]
 
 

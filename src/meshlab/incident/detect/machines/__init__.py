@@ -1,1 +1,1 @@
-"""What happened to machines and their processes."""
+"""Detectors for machines: EC2 `instances`, process `kills` and `talos` services. The modules are independent."""

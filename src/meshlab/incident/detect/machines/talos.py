@@ -1,4 +1,4 @@
-"""Talos machines: services that do not stay up, and pods that Talos' own controller killed for their memory."""
+"""Detect Talos services that restart or fail health checks, and pods killed by the Talos OOM controller."""
 
 from __future__ import annotations
 
@@ -14,31 +14,33 @@ from meshlab.model.units import duration, size
 
 CONTROLLER = "runtime.OOMController"
 MUCH = 1 << 30
-"""Bytes that are free when nobody has run out of memory."""
+"""A machine with this much available memory has not run out."""
 _UNASKED = "going to restart"
-"""What Talos says of a runner that ended without having been asked to."""
+"""Talos logs this when a service exits without being stopped."""
 LOOPS = 3
-"""Starts of a service within one piece of evidence that are no restart any more."""
+"""This many starts in one burst are a restart loop."""
 
 
 def killed(evidence: Evidence) -> Iterator[Finding]:
-    """Pods that Talos' out-of-memory controller killed: the kernel had no part in it.
+    """Detect pods killed by the Talos userspace OOM controller.
 
-    It goes by the pressure on memory (PSI), which heavy disk I/O raises as well: until siderolabs/talos#12602 it killed
-    pods of a machine with much free memory. The kernel's killer says ``Out of memory: Killed process`` instead.
+    It acts on memory pressure (PSI), which heavy disk I/O also raises. Until siderolabs/talos#12602, it killed
+    pods on machines with ample free memory. The kernel's OOM killer logs ``Out of memory: Killed process``
+    instead.
     """
-    own = (
+    controller_rows = (
         row
         for row in evidence.of("killed")
         if {CONTROLLER, "OOMAction"} & {*values([row], "controller", "resource")}
     )
-    for machine, rows in bursts(distinct(own), subject):
+    for machine, rows in bursts(distinct(controller_rows), subject):
         kills = [row for row in rows if row.keys.get("cgroup")] or rows
         victims = sorted({name for row in rows for name in _programs(row.keys.get("processes"))})
-        whom = first(victims) or "a pod"
+        victim = first(victims) or "a pod"
         where = f" on {machine}" if machine != "talos" else ""
         text = (
-            f"the Talos OOM controller ({CONTROLLER}) killed {whom}{where} {times(len(kills))} with SIGKILL"
+            f"the Talos OOM controller ({CONTROLLER}) killed "
+            f"{victim}{where} {times(len(kills))} with SIGKILL"
         )
         if free := _free(evidence, machine, kills):
             text += f"; memory was free: {size(float(free.keys['value']))}"
@@ -47,10 +49,10 @@ def killed(evidence: Evidence) -> Iterator[Finding]:
 
 
 def restarted(evidence: Evidence) -> Iterator[Finding]:
-    """A service of a machine that ends and is started again and again; Talos tries for ever.
+    """Detect services in a restart loop. Talos retries indefinitely.
 
-    A runner that ended ``without error`` was not asked to end either (pkg/system/runner/restart). One start after an
-    end is how a service is restarted, and how a machine boots.
+    An exit ``without error`` is unexpected too (pkg/system/runner/restart). A single exit and start is a normal
+    restart or boot.
     """
     events = (
         row for row in evidence.of("started", "stopped", "crash", by="talos") if row.keys.get("service")
@@ -58,14 +60,14 @@ def restarted(evidence: Evidence) -> Iterator[Finding]:
     events = (row for row in events if row.kind != "started" or row.keys.get("pid"))
     for (machine, service), rows in bursts(distinct(events), _service):
         starts = [row for row in rows if row.kind == "started"]
-        ends = [row for row in rows if row.kind != "started"]
-        unasked = [row for row in ends if _UNASKED in row.text]
-        if len(unasked) < LOOPS - 1 and (len(starts) < LOOPS or len(ends) < LOOPS - 1):
+        exits = [row for row in rows if row.kind != "started"]
+        unexpected = [row for row in exits if _UNASKED in row.text]
+        if len(unexpected) < LOOPS - 1 and (len(starts) < LOOPS or len(exits) < LOOPS - 1):
             continue
         text = f"{service} on {machine} keeps restarting: it started {times(len(starts))}"
         text += f" within {duration(round(rows.seconds))}" if rows.seconds > 0 else ""
-        text += f" and exited {times(len(ends))}"
-        proof = places([(unasked or ends)[-1], *starts])
+        text += f" and exited {times(len(exits))}"
+        proof = places([(unexpected or exits)[-1], *starts])
         yield finding(
             "crash",
             machine,
@@ -78,18 +80,20 @@ def restarted(evidence: Evidence) -> Iterator[Finding]:
 
 
 def unwell(evidence: Evidence) -> Iterator[Finding]:
-    """Services that run and fail their health check for minutes, or until the logs end.
+    """Detect running services that fail their health check for minutes, or until the logs end.
 
-    etcd's check reads through its quorum, so one that ends without an answer tells of no member alone; that of a
-    learner fails as long as it has no vote.
+    The etcd check is a quorum read, so its failure is attributed to the cluster rather than one member. It
+    always fails on a learner.
     """
-    ends = ("healthy", "started", "stopped", "crash")
-    events = as_said(row for row in evidence.of("unhealthy", *ends, by="talos") if row.keys.get("service"))
-    for (machine, service), rows in bursts(events, _service, math.inf, ends):
+    end_kinds = ("healthy", "started", "stopped", "crash")
+    events = as_said(
+        row for row in evidence.of("unhealthy", *end_kinds, by="talos") if row.keys.get("service")
+    )
+    for (machine, service), rows in bursts(events, _service, math.inf, end_kinds):
         exited = rows.recovery is not None and rows.recovery.kind in ("stopped", "crash")
         if not (exited or rows.transient or rows[-1].keys.get("learner")):
-            why = short(str(rows[-1].keys.get("last") or rows[-1].text).partition("failed: ")[2], 160)
-            text = f"{service} on {machine} is running but fails its health check{f': {why}' if why else ''}"
+            reason = short(str(rows[-1].keys.get("last") or rows[-1].text).partition("failed: ")[2], 160)
+            text = f"{service} on {machine} is running but fails its health check{f': {reason}' if reason else ''}"
             fault, component = ("etcd-mute", "etcd") if service == "etcd" else ("unhealthy", machine)
             yield finding(
                 fault,
@@ -108,14 +112,14 @@ def _service(row: Row) -> tuple[str, str]:
 
 
 def _programs(processes: object) -> list[str]:
-    """Gives the names of programs by their command lines; numbers tell nothing, and every pod has a ``pause``."""
+    """Return the program names in command lines, skipping bare PIDs and the ``pause`` process of every pod."""
     lines = processes if isinstance(processes, list) else [processes]
     names = [line.split(" ")[0].rpartition("/")[2] for line in lines if isinstance(line, str) and line]
     return [name for name in names if name != "pause" and not name.isdigit()]
 
 
 def _free(evidence: Evidence, machine: str, kills: list[Row]) -> Row | None:
-    """Gives the measurement of free memory that is nearest to the kills, where much was free."""
+    """Return the available-memory sample closest to the kills, if it exceeds `AMPLE_FREE_BYTES`."""
     samples = (row for row in evidence.around(kills, "sample") if row.component == machine)
     free = (row for row in samples if row.keys.get("metric") == "node_memory_MemAvailable_bytes")
     nearest = min(free, key=lambda row: min(abs(row.time - kill.time) for kill in kills), default=None)

@@ -1,1 +1,4 @@
-"""What Vault's and OpenBao's logs make together: who led and who deposed whom, who was removed, what was refused."""
+"""Detectors for Vault and OpenBao: elections, removed servers, unreachable peers and seals.
+
+Start with `pods`, which has the shared helpers.
+"""

@@ -1,4 +1,4 @@
-"""Vault's servers, by the names that people have for them."""
+"""Helpers to name Vault servers by their pods and to select their log rows."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ _POD = re.compile(r"(?:[a-z\d]+-)*(?:vault|openbao|bao)(?:-[a-z]+)*-\d+")
 
 
 def called(evidence: Evidence, component: str) -> str:
-    """Gives a server as people call it: by its pod, and by its machine where that is known."""
-    also = pod(evidence, component)
-    return f"{also} (on {component})" if also else component
+    """Return a name such as ``vault-0 (on master-1)``, or just the component if its pod is unknown."""
+    pod_name = pod(evidence, component)
+    return f"{pod_name} (on {component})" if pod_name else component
 
 
 def pod(evidence: Evidence, machine: str) -> str:
-    """Gives the pod of Vault that stands on a machine; nothing where the evidence does not say it."""
+    """Return the name of the Vault pod on a machine, or "" if unknown."""
     return next((name for name in evidence.machines.get(machine, ()) if _POD.fullmatch(name)), "")
 
 
@@ -27,11 +27,11 @@ def is_pod(name: str) -> bool:
 
 
 def said(evidence: Evidence, *kinds: str) -> list[Row]:
-    """Gives what Vault itself said of some kinds and when."""
+    """Return the dated rows of some kinds that Vault logged."""
     return [row for row in evidence.of(*kinds, by="vault") if row.dated]
 
 
 def peer(evidence: Evidence, row: Row) -> str:
-    """Gives the other server that a line is about; nothing where it names none."""
+    """Return the peer that a row is about, or ""."""
     name = row.keys.get("server") or row.keys.get("address")
     return evidence.name(name) if name else ""

@@ -1,4 +1,4 @@
-"""Servers of Vault that stay sealed: because nobody unsealed them, or because what should do so is not reached."""
+"""Detect Vault servers that stay sealed or uninitialized."""
 
 from __future__ import annotations
 
@@ -14,27 +14,28 @@ from meshlab.incident.detect.vault.pods import called
 from meshlab.incident.store.rows import ordered
 
 _JOINS = re.compile(r"\bjoin\b")
-"""What a server says of its way into the cluster, whether it gets there or not."""
+"""Matches any attempt to join a cluster, successful or not."""
 
 
 def empty(evidence: Evidence) -> Iterator[Finding]:
-    """Servers that hold no data of Vault, where no other one is seen to hold any: new ones, or ones that lost theirs.
+    """Detect servers without Vault data, if no other server is seen to have any. They are new or have lost it.
 
-    A server that joins is empty too, until it has joined; then another one is open. It gets a snapshot of
-    what the others hold first.
+    A joining server is also empty until it receives a snapshot from an unsealed one, so joins are excluded.
     """
     rows = distinct(row for row in evidence.of("sealed") if row.actor == "vault" and row.keys.get("empty"))
-    told = [row for row in evidence.rows if row.actor == "vault" and not row.keys.get("empty")]
+    other_rows = [row for row in evidence.rows if row.actor == "vault" and not row.keys.get("empty")]
     # A server that was unsealed before it became empty has lost its data, so its history does not excuse it.
-    unsealed = [row for row in told if row.kind == "unsealed" and row.dated]
+    unsealed = [row for row in other_rows if row.kind == "unsealed" and row.dated]
     for name, burst in bursts(ordered([*rows, *unsealed]), subject, math.inf, ("unsealed",)):
         if burst[0].dated and not burst.recovery and name in map(subject, unsealed):
             rows = [row for row in rows if subject(row) != name] + burst
-            told = [row for row in told if not (subject(row) == name and gap(row, burst[0])[0] > RESTART_S)]
-    joins = any(
-        row.keys.get("leader_addr") or row.kind == "snapshot" or _JOINS.search(row.text) for row in told
+            other_rows = [
+                row for row in other_rows if not (subject(row) == name and gap(row, burst[0])[0] > RESTART_S)
+            ]
+    is_joining = any(
+        row.keys.get("leader_addr") or row.kind == "snapshot" or _JOINS.search(row.text) for row in other_rows
     )
-    if not rows or joins or any(row.kind in ("unsealed", "healthy", "election") for row in told):
+    if not rows or is_joining or any(row.kind in ("unsealed", "healthy", "election") for row in other_rows):
         return
     names = sorted({row.component for row in rows})
     text = first([called(evidence, name) for name in names])
@@ -45,25 +46,27 @@ def empty(evidence: Evidence) -> Iterator[Finding]:
 
 
 def sealed(evidence: Evidence) -> Iterator[Finding]:
-    """Servers that are sealed for minutes, or until the logs end: they run, and answer nothing until they are unsealed.
+    """Detect servers that are sealed for minutes, or until the logs end. They run but serve no requests.
 
-    A server also seals itself when it is stopped, and one that is new has nothing to unseal: those are no findings.
+    Sealing during shutdown is ignored, and so is a new server with nothing to unseal.
     """
-    ends = ("unsealed", "healthy", "started", "stopped", "state")
+    end_kinds = ("unsealed", "healthy", "started", "stopped", "state")
     events = []
-    before: dict[str, str] = {}
-    for row in as_said(evidence.of("sealed", *ends, by="vault")):
+    previous_kind: dict[str, str] = {}
+    for row in as_said(evidence.of("sealed", *end_kinds, by="vault")):
         ignored = row.keys.get("empty") or (row.kind == "state" and "sealed" not in row.keys)
-        if not ignored and (before.get(row.component), row.kind) != ("stopped", "sealed"):
-            before[row.component] = row.kind
+        if not ignored and (previous_kind.get(row.component), row.kind) != ("stopped", "sealed"):
+            previous_kind[row.component] = row.kind
             events.append(row)
-    for name, rows in bursts(events, subject, math.inf, ends):
+    for name, rows in bursts(events, subject, math.inf, end_kinds):
         if not rows.transient:
-            how = (
+            status = (
                 f"was sealed{at(rows.recovery, 'until')}"
                 if rows.recovery
                 else "is sealed, and the logs show no later unseal"
             )
-            one = finding("sealed", name, f"{called(evidence, name)} {how}", rows, proof=places(rows[:1]))
+            detected = finding(
+                "sealed", name, f"{called(evidence, name)} {status}", rows, proof=places(rows[:1])
+            )
             restarted = rows.recovery and rows.recovery.kind in ("started", "stopped")
-            yield replace(one, recovery="") if restarted else one
+            yield replace(detected, recovery="") if restarted else detected

@@ -1,4 +1,4 @@
-"""Who was removed from Vault's raft group and by whom, who is reached one way only, who stays sealed."""
+"""Detect Vault servers that were removed from the Raft cluster or are reachable in only one direction."""
 
 from __future__ import annotations
 
@@ -18,16 +18,18 @@ from meshlab.model.units import duration, size
 JOINS_S = 3600.0
 """A server that is removed within this time after it was added was still joining."""
 ANSWERED_S = 2.0
-"""A request that removes a server is answered as soon as raft has committed that."""
+"""The response to a remove-peer request is logged as soon as Raft commits the removal."""
 
 
 def removed(evidence: Evidence) -> Iterator[Finding]:
-    """A server that was removed from the raft group, and by whom where a line says it.
+    """Detect servers that were removed from the Raft cluster, and by whom if the logs show it.
 
-    Autopilot alone has ``removing dead server`` said (Vault 1.20.4, physical/raft/raft_autopilot.go), and ``Attempting
-    removal of failed server node`` (raft-autopilot 0.1.6, reconcile.go; gone in 0.2.0): the server had not been heard
-    of for longer than ``dead_server_last_contact_threshold``. Its ``removed server`` does not say who wanted it:
-    ``raft remove-peer`` goes through autopilot too (physical/raft/raft.go), and shows in the audit log.
+    Only autopilot causes ``removing dead server`` (Vault 1.20.4, physical/raft/raft_autopilot.go) and
+    ``Attempting removal of failed server node`` (raft-autopilot 0.1.6, reconcile.go; dropped in 0.2.0). Both
+    mean that the server exceeded ``dead_server_last_contact_threshold``.
+
+    ``removed server`` does not identify the initiator, because ``raft remove-peer`` also goes through autopilot
+    (physical/raft/raft.go). That request appears in the audit log.
     """
     named = (row for row in said(evidence, "membership") if row.keys.get("server"))
     events = [
@@ -38,107 +40,112 @@ def removed(evidence: Evidence) -> Iterator[Finding]:
     for server, rows in bursts(events, partial(peer, evidence), math.inf, ("added",)):
         earlier = (row for row in reversed(events) if row.kind == "added" and row.time <= rows[0].time)
         added = next((row for row in earlier if peer(evidence, row) == server), None)
-        back = rows.recovery
-        dead = [row for row in rows if row.keys.get("dead")]
-        gone = (dead or rows)[0]
-        machine = _who(evidence, server, gone)
+        readded = rows.recovery
+        autopilot_rows = [row for row in rows if row.keys.get("dead")]
+        removal = (autopilot_rows or rows)[0]
+        machine = _who(evidence, server, removal)
         text = f"{called(evidence, machine)} was removed from the Vault cluster"
-        if dead:
-            joining, more = _joining(evidence, machine, added, gone)
+        if autopilot_rows:
+            joining, supporting = _joining(evidence, machine, added, removal)
             text += f" by autopilot{joining}"
         else:
-            more = _asked(evidence, gone)
-            text += " on request (raft remove-peer)" if more else "; the logs do not show by whom"
-        out = [
+            supporting = _asked(evidence, removal)
+            text += " on request (raft remove-peer)" if supporting else "; the logs do not show by whom"
+        non_member_rows = [
             row
             for row in said(evidence, "membership")
-            if row.component == machine and row.keys.get("outside") and not back
+            if row.component == machine and row.keys.get("outside") and not readded
         ]
-        text += "; it reports that it is not a member and will not rejoin by itself" * bool(out)
-        text += "; it was added again" * bool(back)
-        start = moment(added if dead and added and gone.time - added.time < JOINS_S else gone)
-        proof = places([gone, *more, *out, *filter(None, (back,))])
-        fault = "removed-by-autopilot" if dead else "vault-removed"
+        text += "; it reports that it is not a member and will not rejoin by itself" * bool(non_member_rows)
+        text += "; it was added again" * bool(readded)
+        start = moment(added if autopilot_rows and added and removal.time - added.time < JOINS_S else removal)
+        proof = places([removal, *supporting, *non_member_rows, *filter(None, (readded,))])
+        fault = "removed-by-autopilot" if autopilot_rows else "vault-removed"
         yield finding(fault, machine, text, rows, start=start, proof=proof)
 
 
 def _joining(evidence: Evidence, machine: str, added: Row | None, gone: Row) -> tuple[str, list[Row]]:
-    """Says that a server was still joining when it was taken for dead, and gives the lines.
+    """Return a clause and supporting rows if autopilot removed a server that was still joining.
 
-    One that joins with an empty disk gets a snapshot first, and sends nothing meanwhile (hashicorp/vault#16919).
-    Where its transfer takes longer than the threshold, the server is removed before it is ready, and stays out.
+    A server with an empty disk first receives a snapshot, and sends nothing meanwhile (hashicorp/vault#16919).
+    If the transfer exceeds the threshold, the server is removed and does not rejoin.
     """
     if added is None:
         return "", []
-    waited = gone.time - added.time
-    if waited >= JOINS_S:
+    elapsed_s = gone.time - added.time
+    if elapsed_s >= JOINS_S:
         return "", [added]
-    text = f" {duration(round(waited, 1))} after it was added"
-    copied = [row for row in said(evidence, "snapshot") if row.component == machine and row.time > added.time]
-    if copied:
-        took = copied[-1].time - added.time
-        sent = max(int(row.keys.get("bytes") or row.keys.get("read_bytes") or 0) for row in copied)
-        text += f", while it received a snapshot{f' of {size(sent)}' * bool(sent)}"
-        if took > waited:
-            text += (
-                f": the transfer took {duration(round(took))}, longer than autopilot's last-contact threshold"
-            )
-    return text, [added, *copied[-1:]]
+    text = f" {duration(round(elapsed_s, 1))} after it was added"
+    snapshots = [
+        row for row in said(evidence, "snapshot") if row.component == machine and row.time > added.time
+    ]
+    if snapshots:
+        transfer_s = snapshots[-1].time - added.time
+        size_bytes = max(int(row.keys.get("bytes") or row.keys.get("read_bytes") or 0) for row in snapshots)
+        text += f", while it received a snapshot{f' of {size(size_bytes)}' * bool(size_bytes)}"
+        if transfer_s > elapsed_s:
+            text += f": the transfer took {duration(round(transfer_s))}, longer than autopilot's last-contact threshold"
+    return text, [added, *snapshots[-1:]]
 
 
 def _asked(evidence: Evidence, gone: Row) -> list[Row]:
-    """Gives the audit log's answer to a request that removed a server then; whom it meant, that log has hashed."""
+    """Return the remove-peer audit entries at the time of a removal. The audit log hashes the server id."""
     near = evidence.near(gone.time, ANSWERED_S, ANSWERED_S, "change")
     return [row for row in near if row.keys.get("path") == "sys/storage/raft/remove-peer"]
 
 
 def _who(evidence: Evidence, server: str, removed: Row) -> str:
-    """Gives the machine or pod that a removed server is, if need be by its own log: one alone says that it is out."""
+    """Return the machine or pod of a removed server.
+
+    An unknown id resolves to the only server that later logs that it is not a member.
+    """
     if evidence.names.named(server):
         return server
-    out = {
+    non_members = {
         row.component
         for row in said(evidence, "membership")
         if row.keys.get("outside") and row.time > removed.time and row.component != removed.component
     }
-    return out.pop() if len(out) == 1 else server
+    return non_members.pop() if len(non_members) == 1 else server
 
 
 def one_way(evidence: Evidence) -> Iterator[Finding]:
-    """A server that reaches the leader and is not reached by it.
+    """Detect a server that can reach the leader while the leader cannot reach it.
 
-    It asks and is answered, so the way there is open; what the leader sends it to its cluster address times out: the
-    address that it advertises is not reached from there, or its port (8201) is closed. A refused connection is no such
-    thing: there the way is open, and nobody listens.
+    Its requests succeed, but connections to its cluster address time out. Either the advertised address is
+    unreachable or port 8201 is blocked. Refused connections do not count, because they show that the path
+    works.
     """
     lost = distinct(row for row in said(evidence, "peer-lost") if row.keys.get("failure") == "timeout")
     for (leader, server), rows in bursts(lost, lambda row: (row.component, peer(evidence, row))):
-        heard = [
+        inbound = [
             row
             for row in evidence.around(rows, "membership", "campaign", by="vault")
             if row.dated
             and (row.component, peer(evidence, row)) == (leader, server)
             and (row.keys.get("answered") or row.keys.get("reason"))
             and rows[0].t_lo < row.t_hi
-            and row.t_lo < rows[-1].t_hi  # who was only away is reached again when it asks
+            and row.t_lo < rows[-1].t_hi  # after a plain outage, the timeouts stop once the server is back
         ]
-        if not (server and heard):
+        if not (server and inbound):
             continue
         dialled = next((str(row.keys["dialled"]) for row in rows if row.keys.get("dialled")), server)
         sealed = [row for row in evidence.around(rows, "sealed", by="vault") if row.component == server]
-        from_ = called(evidence, _leader(evidence, leader, server))
-        text = f"{from_} cannot reach {called(evidence, server)}"
+        leader_name = called(evidence, _leader(evidence, leader, server))
+        text = f"{leader_name} cannot reach {called(evidence, server)}"
         text += f" (dial tcp {dialled}: i/o timeout, {times(len(rows))})"
         text += f", while {server} reaches it: the way back works"
         if sealed and not any(row.component == server for row in said(evidence, "unsealed")):
             text += f"; {server} stays sealed"
         start, _ = span([*rows, *sealed[:1]])
-        yield finding("one-way-path", server, text, rows, rows[0], heard[0], *sealed[:1], start=start)
+        yield finding("one-way-path", server, text, rows, rows[0], inbound[0], *sealed[:1], start=start)
 
 
 def _leader(evidence: Evidence, component: str, server: str) -> str:
-    """Gives the leader's name; where its own log does not say it, who asked it to be let in knows its address."""
+    """Return the leader's name. If its own log has none, use the address that the joining server contacted."""
     if component != "vault":
         return component
-    asked = values((row for row in said(evidence, "membership") if row.component == server), "leader_addr")
-    return evidence.name(asked.pop()) if len(asked) == 1 else "the leader"
+    addresses = values(
+        (row for row in said(evidence, "membership") if row.component == server), "leader_addr"
+    )
+    return evidence.name(addresses.pop()) if len(addresses) == 1 else "the leader"
