@@ -1,3 +1,5 @@
+"""Fixtures shared by the incident tests."""
+
 from __future__ import annotations
 
 import pytest

@@ -1,10 +1,10 @@
-"""Public incidents, read by one command and judged: is every line understood, are the facts said, and nothing false?
+"""Evaluate the diagnosis of published incidents against their expected facts, cause and advice.
 
     make field          # prints a table; docs/accuracy.md summarizes it
 
-A case is a folder with ``case.json`` beside the files that people saved. What must be said counts as said where all
-its numbers, names and words stand in the facts that were found, or in one line that has a kind; what must not be said
-must not stand in any fact, nor in the name of a cause. Advice is judged like what must be said.
+A case is a folder of logs with a ``case.json``. A required phrase is present if all its numbers, names and
+words occur in the findings, or in one classified log line. Advice is matched in the same way. A forbidden
+phrase must not occur in any finding or cause name.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from typing import Any
 
 CASES = Path(__file__).parents[2].parent / "shared" / "data" / "field" / "post"
 PRECISION_S = 1.5
-"""How far from the published instant a fact may begin."""
+"""The maximum difference between the start of a finding and the published start."""
 KNOWN = ("06", "16")
-"""Cases whose files do not support the published beginning; why: docs/accuracy.md."""
+"""Cases whose files do not support the published start time; see docs/accuracy.md."""
 _WORD = re.compile(r"\d+(?:[.,:]\d+)*|[^\W\d_]{4,}")
 _NUMBERS = {"two": "2", "three": "3", "twice": "2"}
 _OWN_WORDS = {
@@ -32,12 +32,12 @@ _OWN_WORDS = {
     ("12", 1): "2 voters, and both are needed",
     ("14", 2): "waits for it",
 }
-"""What the facts say in place of a phrase, by the case's number and the phrase's."""
+"""Accepted rewordings of required phrases, by case number and phrase index."""
 _OWN_ADVICE = {
     "14": {"master-2": "10.20.2.11", "master-3": "another member", " as member": ""},
     "24": {"dead member": "master-2"},
 }
-"""What advice says in place of some words, by the case's number: it calls a machine as the files do."""
+"""Replacements in the expected advice, by case number. meshlab names machines as the logs do."""
 _MEANS_NOTHING = {
     "never",
     "then",
@@ -59,7 +59,7 @@ _MEANS_NOTHING = {
 
 @dataclass(frozen=True)
 class Verdict:
-    """What became of one case: shares and lists, empty where all is well."""
+    """The evaluation of one case. The tuples are empty if it passes."""
 
     name: str
     understood: float
@@ -67,55 +67,69 @@ class Verdict:
     false: tuple[str, ...]
     in_time: bool
     cause: int
-    """The place of the published cause among those that are ranked, from 1; 0 where it is none of them."""
+    """The rank of the published cause, starting at 1; 0 if it is not ranked."""
     unadvised: tuple[str, ...]
 
     @property
     def holds(self) -> bool:
-        told = not self.unsaid and not self.false and not self.unadvised and self.in_time
-        return self.understood >= 0.99 and told and self.cause == 1
+        is_accurate = not self.unsaid and not self.false and not self.unadvised and self.in_time
+        return self.understood >= 0.99 and is_accurate and self.cause == 1
 
     @property
     def as_known(self) -> bool:
-        """Whether it comes out as it did before: it holds, but for what `KNOWN` has."""
+        """Whether it passes, with a start mismatch exactly if `KNOWN_START_MISMATCHES` lists it."""
         return self.in_time == (self.name[:2] not in KNOWN) and replace(self, in_time=True).holds
 
 
 def judge(case: Path, folder: Path) -> Verdict:
-    """Reads the files of a case and judges what is said of them."""
+    """Analyse the files of a case and compare the result with its ``case.json``."""
     from meshlab.incident.pipeline import gather
 
-    told = json.loads((case / "case.json").read_text(encoding="utf-8"))["expect"]
-    found = gather([path for path in sorted(case.iterdir()) if path.name != "case.json"], folder).to_dict()
-    lines = sum(file["lines"] - file["blank"] for file in found["files"])
-    texts = [one["text"] for one in found["findings"]]
-    events = found["findings"] + _events(folder)
-    claims = [*texts, *(one["name"] for one in found["ranking"]["causes"])]
+    expected = json.loads((case / "case.json").read_text(encoding="utf-8"))["expect"]
+    summary = gather([path for path in sorted(case.iterdir()) if path.name != "case.json"], folder).to_dict()
+    lines = sum(file["lines"] - file["blank"] for file in summary["files"])
+    texts = [entry["text"] for entry in summary["findings"]]
+    events = summary["findings"] + _events(folder)
+    statements = [*texts, *(entry["name"] for entry in summary["ranking"]["causes"])]
     return Verdict(
         case.name,
-        sum(file["rows"] for file in found["files"]) / max(lines, 1),
+        sum(file["rows"] for file in summary["files"]) / max(lines, 1),
         tuple(
             phrase
-            for number, phrase in enumerate(told.get("must_say", ()))
+            for index, phrase in enumerate(expected.get("must_say", ()))
             if not _said(phrase, [" ".join(texts), *_texts(events)])
-            and _OWN_WORDS.get((case.name[:2], number), phrase) not in " ".join(texts)
+            and _OWN_WORDS.get((case.name[:2], index), phrase) not in " ".join(texts)
         ),
         tuple(
-            one for one in told.get("must_not_say", ()) if any(one.lower() in text.lower() for text in claims)
+            entry
+            for entry in expected.get("must_not_say", ())
+            if any(entry.lower() in text.lower() for text in statements)
         ),
-        _in_time(told["window_utc"], found["findings"]),
-        next((n for n, one in enumerate(found["ranking"]["causes"], 1) if one["kind"] == told["kind"]), 0),
-        _unadvised(told.get("advice") or "", found["ranking"]["advice"], _OWN_ADVICE.get(case.name[:2], {})),
+        _in_time(expected["window_utc"], summary["findings"]),
+        next(
+            (
+                rank
+                for rank, entry in enumerate(summary["ranking"]["causes"], 1)
+                if entry["kind"] == expected["kind"]
+            ),
+            0,
+        ),
+        _unadvised(
+            expected.get("advice") or "", summary["ranking"]["advice"], _OWN_ADVICE.get(case.name[:2], {})
+        ),
     )
 
 
 def _unadvised(wanted: str, advice: Sequence[Mapping[str, str]], own: Mapping[str, str]) -> tuple[str, ...]:
-    """Gives the steps of the published advice that ours has not; what is never to be done must stand with ours."""
-    for theirs, ours in own.items():
-        wanted = wanted.replace(theirs, ours)
-    do, never = ([one[key] for one in advice] for key in ("do", "never"))
+    """Return the expected steps that the advice lacks. Prohibitions are matched against its ``never`` field."""
+    for old, new in own.items():
+        wanted = wanted.replace(old, new)
+    do = [entry["do"] for entry in advice]
+    never = [entry["never"] for entry in advice]
     steps = filter(None, wanted.split("; "))
-    return tuple(one for one in steps if not _said(one, never if one.startswith(("never", "do not")) else do))
+    return tuple(
+        step for step in steps if not _said(step, never if step.startswith(("never", "do not")) else do)
+    )
 
 
 def _events(folder: Path) -> list[dict[str, Any]]:
@@ -129,9 +143,9 @@ def _texts(events: Iterable[Mapping[str, Any]]) -> list[str]:
 
 
 def _said(wanted: str, texts: Iterable[str]) -> bool:
-    """Tells whether one text has all that counts of a phrase; words count by their stems."""
-    parts = _parts(wanted)
-    return any(parts <= _parts(text) for text in texts)
+    """Return whether one of the texts contains every significant word stem of a phrase."""
+    tokens = _parts(wanted)
+    return any(tokens <= _parts(text) for text in texts)
 
 
 def _parts(text: str) -> set[str]:
@@ -140,16 +154,16 @@ def _parts(text: str) -> set[str]:
 
 
 def _in_time(window: list[str | None], findings: Iterable[Mapping[str, Any]]) -> bool:
-    """Tells whether a fact begins when the incident did."""
+    """Return whether any finding starts at the published start of the incident."""
     assert window[0] is not None
-    begun = datetime.fromisoformat(window[0]).timestamp()
-    starts = [datetime.fromisoformat(one["from"]).timestamp() for one in findings if one["from"]]
-    return any(abs(start - begun) <= PRECISION_S for start in starts)
+    expected_start = datetime.fromisoformat(window[0]).timestamp()
+    starts = [datetime.fromisoformat(finding["from"]).timestamp() for finding in findings if finding["from"]]
+    return any(abs(start - expected_start) <= PRECISION_S for start in starts)
 
 
 def main() -> int:
-    """Prints one row per case, and ends with 1 where one comes out otherwise than is known."""
-    verdicts = []
+    """Print one table row per case. Return 1 if any result differs from the baseline."""
+    results = []
     print(
         "| case | cause | lines understood | in time | not said | said, and false | not advised |\n"
         + "|---" * 7
@@ -157,13 +171,17 @@ def main() -> int:
     )
     for case in sorted(path for path in CASES.iterdir() if path.is_dir()):
         with tempfile.TemporaryDirectory() as folder:
-            one = judge(case, Path(folder) / "incident")
-        verdicts.append(one)
-        in_time = "yes" if one.in_time else "no"
-        said = f"{one.understood:.0%} | {in_time} | {'; '.join(one.unsaid)} | {'; '.join(one.false)}"
-        print(f"| {one.name} | {one.cause or 'not ranked'} | {said} | {'; '.join(one.unadvised)} |")
-    print(f"\n{sum(one.holds for one in verdicts)} of {len(verdicts)} hold")
-    return 0 if all(one.as_known for one in verdicts) else 1
+            result = judge(case, Path(folder) / "incident")
+        results.append(result)
+        in_time = "yes" if result.in_time else "no"
+        columns = (
+            f"{result.understood:.0%} | {in_time} | {'; '.join(result.unsaid)} | {'; '.join(result.false)}"
+        )
+        print(
+            f"| {result.name} | {result.cause or 'not ranked'} | {columns} | {'; '.join(result.unadvised)} |"
+        )
+    print(f"\n{sum(result.holds for result in results)} of {len(results)} hold")
+    return 0 if all(result.as_known for result in results) else 1
 
 
 if __name__ == "__main__":

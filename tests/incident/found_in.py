@@ -1,4 +1,4 @@
-"""What the rules find in a few files of evidence, read as a person's files are."""
+"""Helpers that run detectors on inline log files, through the real parsers."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ NOTHING_DRAWN = Topology("", ())
 
 
 def evidence(files: Mapping[str, str], topology: Topology | None = None) -> Evidence:
-    """Gives files, name and text, as rules see them."""
+    """Parse files, given as a map from name to content, into detector input."""
     with tempfile.TemporaryDirectory() as folder:
-        saved = Path(folder) / "saved"
-        saved.mkdir()
+        input_dir = Path(folder) / "saved"
+        input_dir.mkdir()
         for name, text in files.items():
-            (saved / name).write_text(text, encoding="utf-8")
+            (input_dir / name).write_text(text, encoding="utf-8")
         ingested = ingest(
-            [saved / name for name in files], Path(folder) / "incident", topology=topology, year=2026
+            [input_dir / name for name in files], Path(folder) / "incident", topology=topology, year=2026
         )
         return Evidence(
             ordered(rows(ingested.folder)), topology or NOTHING_DRAWN, ingested.names, scan(ingested.folder)
@@ -36,14 +36,14 @@ def evidence(files: Mapping[str, str], topology: Topology | None = None) -> Evid
 def found(
     rules: Rule | Sequence[Rule], files: Mapping[str, str], topology: Topology | None = None
 ) -> list[Finding]:
-    """Gives what rules find in files."""
-    seen = evidence(files, topology)
-    return [one for rule in ([rules] if callable(rules) else rules) for one in rule(seen)]
+    """Return the findings of one or more detectors on some files."""
+    parsed = evidence(files, topology)
+    return [finding for rule in ([rules] if callable(rules) else rules) for finding in rule(parsed)]
 
 
 def faults(*ids: str) -> Rule:
-    """Return a rule that runs all detectors and keeps the findings with some fault ids."""
-    return lambda seen: [one for one in findings(seen) if (one.fault or one.kind) in ids]
+    """Return a detector that runs all detectors and returns only the findings with these fault ids."""
+    return lambda parsed: [finding for finding in findings(parsed) if (finding.fault or finding.kind) in ids]
 
 
 def mentions(finding: Finding | str, *values: str) -> bool:

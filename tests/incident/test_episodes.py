@@ -101,28 +101,30 @@ def first(known: dict[str, Any]) -> dict[str, Any]:
 
 def test_an_old_fault_in_a_healthy_cluster_is_resolved_and_quoted(triage: Triage) -> None:
     stall = slow_disk(12 * HOUR)
-    known = triage({"nodes.json": nodes(), "etcd-cp-1.log": routine() + stall})
-    assert (known["ongoing"], known["capture"]["healthy"]) == (False, None)  # No pods were read.
-    assert (first(known)["kind"], first(known)["resolved"]) == ("slow-disk", True)
-    assert first(known)["quote"]["text"] in dict(stall).values()
-    assert not known["ranking"]["advice"][0]["destructive"]
-    assert "36 hours" in known["headline"]
+    summary = triage({"nodes.json": nodes(), "etcd-cp-1.log": routine() + stall})
+    assert (summary["ongoing"], summary["capture"]["healthy"]) == (False, None)  # No pods were read.
+    assert (first(summary)["kind"], first(summary)["resolved"]) == ("slow-disk", True)
+    assert first(summary)["quote"]["text"] in dict(stall).values()
+    assert not summary["ranking"]["advice"][0]["destructive"]
+    assert "36 hours" in summary["headline"]
 
 
 def test_a_fault_that_lasts_until_capture_is_ongoing_although_nodes_are_ready(triage: Triage) -> None:
-    known = triage({"nodes.json": nodes(), "etcd-cp-1.log": routine() + slow_disk(END - 80)})
-    assert (known["ongoing"], first(known)["resolved"]) == (True, False)
+    summary = triage({"nodes.json": nodes(), "etcd-cp-1.log": routine() + slow_disk(END - 80)})
+    assert (summary["ongoing"], first(summary)["resolved"]) == (True, False)
 
 
 def test_a_quiet_log_without_status_cannot_tell(triage: Triage) -> None:
-    known = triage({"etcd-cp-1.log": routine()})
-    assert (known["ongoing"], known["episodes"], known["episode"]) == (None, [], None)
+    summary = triage({"etcd-cp-1.log": routine()})
+    assert (summary["ongoing"], summary["episodes"], summary["episode"]) == (None, [], None)
 
 
 def test_ready_nodes_do_not_resolve_an_application_that_stopped_logging(triage: Triage) -> None:
     full = zap([40 * HOUR], "error", "write /data/000012.log: no space left on device")
-    known = triage({"nodes.json": nodes(), "etcd-cp-1.log": routine() + slow_disk(HOUR), "ledger.log": full})
-    assert (known["ongoing"], first(known)["kind"]) == (None, "nospace")
+    summary = triage(
+        {"nodes.json": nodes(), "etcd-cp-1.log": routine() + slow_disk(HOUR), "ledger.log": full}
+    )
+    assert (summary["ongoing"], first(summary)["kind"]) == (None, "nospace")
 
 
 @pytest.mark.parametrize("since", [-math.inf, ZERO + 40 * HOUR])
@@ -130,27 +132,29 @@ def test_a_failing_condition_outranks_old_faults_and_is_one_hypothesis(triage: T
     status = nodes(
         False, "NetworkReady=false reason:NetworkPluginNotReady message:cni plugin not initialized"
     )
-    known = triage(
+    summary = triage(
         {"nodes.json": status, "etcd-cp-1.log": routine() + slow_disk(HOUR)}, within=(since, math.inf)
     )
-    assert known["ongoing"] is True
-    assert [one["fault"] for one in known["ranking"]["causes"]] == ["network-plugin"]
-    assert {"cp-1", "cp-2", "cp-3"} <= set(first(known)["components"])
+    assert summary["ongoing"] is True
+    assert [entry["fault"] for entry in summary["ranking"]["causes"]] == ["network-plugin"]
+    assert {"cp-1", "cp-2", "cp-3"} <= set(first(summary)["components"])
 
 
 def test_an_unknown_error_that_ends_an_unchecked_log_stays_open(triage: Triage) -> None:
     error = zap([40 * HOUR], "error", "schema is newer than this binary")
-    known = triage({"nodes.json": nodes(), "etcd-cp-1.log": routine() + slow_disk(HOUR), "ledger.log": error})
-    assert (known["ongoing"], first(known)["quote"]["text"]) == (None, error[0][1])
+    summary = triage(
+        {"nodes.json": nodes(), "etcd-cp-1.log": routine() + slow_disk(HOUR), "ledger.log": error}
+    )
+    assert (summary["ongoing"], first(summary)["quote"]["text"]) == (None, error[0][1])
 
 
 def test_an_episode_lists_only_the_changes_just_before_it(triage: Triage) -> None:
     boots = [(at, f"Linux version 6.12.{n}-talos #1 SMP") for n, at in enumerate((0, 600))]
     kernel = [line for at, text in boots for line in dmesg(at, text, "kern:  notice")]
-    known = triage(
+    summary = triage(
         {"dmesg-cp-1.log": kernel, "etcd-cp-1.log": routine() + slow_disk(1500) + slow_disk(9 * HOUR)}
     )
-    assert [len(one["changes"]) for one in known["episodes"]] == [1, 0]
+    assert [len(entry["changes"]) for entry in summary["episodes"]] == [1, 0]
 
 
 def test_a_terminated_pod_is_not_an_ongoing_fault(triage: Triage) -> None:
@@ -159,7 +163,7 @@ def test_a_terminated_pod_is_not_an_ongoing_fault(triage: Triage) -> None:
 
 
 def test_the_chronic_error_of_a_crashing_pod_is_its_first_anomaly(triage: Triage) -> None:
-    known = triage(
+    summary = triage(
         {
             "nodes.json": nodes(),
             "pods.json": pod("Running", {"waiting": {"reason": "CrashLoopBackOff"}}),
@@ -167,7 +171,7 @@ def test_the_chronic_error_of_a_crashing_pod_is_its_first_anomaly(triage: Triage
             "web.log": zap([END - 30], "error", "cache refresh skipped"),
         }
     )
-    assert (known["ongoing"], known["unexplained"][0]["proof"]) == (True, ["ledger-0.log:1"])
+    assert (summary["ongoing"], summary["unexplained"][0]["proof"]) == (True, ["ledger-0.log:1"])
 
 
 @pytest.mark.parametrize("succeeded", [True, False])
@@ -176,8 +180,8 @@ def test_boot_errors_are_background_only_if_the_boot_succeeded(triage: Triage, s
     for time in (5, 10, 15):
         log += dmesg(time, "widget0: firmware handshake lost", "kern:     err")
     log += dmesg(40, "[talos] machine is running and ready") if succeeded else []
-    known = triage({"dmesg-cp-1.log": log})
-    assert (known["ongoing"], len(known["episodes"])) == (not succeeded, int(not succeeded))
+    summary = triage({"dmesg-cp-1.log": log})
+    assert (summary["ongoing"], len(summary["episodes"])) == (not succeeded, int(not succeeded))
 
 
 def test_the_cause_of_a_boot_that_never_became_ready_remains_an_episode(triage: Triage) -> None:
@@ -190,18 +194,21 @@ def test_the_cause_of_a_boot_that_never_became_ready_remains_an_episode(triage: 
 
 def test_a_fault_that_recurs_all_the_time_is_background_until_it_grows(triage: Triage) -> None:
     blips = [line for hour in range(4, 49, 4) for line in slow_disk(hour * HOUR - 30, 1)]
-    known = triage({"nodes.json": nodes(), "etcd-cp-1.log": routine() + blips + slow_disk(10 * HOUR, 30)})
-    (episode,) = known["episodes"]
+    summary = triage({"nodes.json": nodes(), "etcd-cp-1.log": routine() + blips + slow_disk(10 * HOUR, 30)})
+    (episode,) = summary["episodes"]
     assert abs(datetime.fromisoformat(episode["from"]).timestamp() - ZERO - 10 * HOUR) < 5
-    assert (known["ongoing"], [one["reason"] for one in known["background"]]) == (False, ["chronic"] * 12)
+    assert (summary["ongoing"], [entry["reason"] for entry in summary["background"]]) == (
+        False,
+        ["chronic"] * 12,
+    )
 
 
 def test_new_and_surging_errors_form_episodes_without_any_rule(triage: Triage) -> None:
     log = zap([*range(0, END, 1800), *range(9 * HOUR, 9 * HOUR + 60)], "error", "cache refresh skipped")
-    known = triage({"web.log": log + zap(range(END, END + 90, 10), "error", "ledger checksum differs")})
-    assert [one["anomalies"][0]["reason"] for one in known["episodes"]] == ["surging", "new"]
-    assert (first(known)["role"], first(known)["confidence"]) == ("unclassified", "low")
-    assert "ledger checksum differs" in first(known)["quote"]["text"]
+    summary = triage({"web.log": log + zap(range(END, END + 90, 10), "error", "ledger checksum differs")})
+    assert [entry["anomalies"][0]["reason"] for entry in summary["episodes"]] == ["surging", "new"]
+    assert (first(summary)["role"], first(summary)["confidence"]) == ("unclassified", "low")
+    assert "ledger checksum differs" in first(summary)["quote"]["text"]
 
 
 @pytest.mark.parametrize(("minutes", "ongoing"), [(5, None), (300, False)])
@@ -209,32 +216,34 @@ def test_an_error_that_healthy_nodes_have_logged_for_hours_is_listed_but_no_faul
     triage: Triage, minutes: int, ongoing: bool | None
 ) -> None:
     errors = zap(range(END - 60 * minutes, END, 30), "error", "cache refresh skipped")
-    known = triage({"nodes.json": nodes(), "etcd-cp-1.log": routine() + errors})
-    assert known["ongoing"] is ongoing
-    assert [one["count"] for one in known["active_errors"]] == [len(errors)]
+    summary = triage({"nodes.json": nodes(), "etcd-cp-1.log": routine() + errors})
+    assert summary["ongoing"] is ongoing
+    assert [entry["count"] for entry in summary["active_errors"]] == [len(errors)]
 
 
 def test_a_chronic_error_is_listed_if_the_peers_do_not_log_it(triage: Triage) -> None:
     common = routine() + zap(range(0, END, HOUR), "error", "cache refresh skipped")
-    own = zap(range(0, END, HOUR), "error", "ledger checksum differs") + slow_disk(9.5 * HOUR)
-    known = triage({"etcd-cp-1.log": common + own, "etcd-cp-2.log": common, "etcd-cp-3.log": common[1:]})
-    (anomaly,) = known["episodes"][0]["anomalies"]
+    node_specific = zap(range(0, END, HOUR), "error", "ledger checksum differs") + slow_disk(9.5 * HOUR)
+    summary = triage(
+        {"etcd-cp-1.log": common + node_specific, "etcd-cp-2.log": common, "etcd-cp-3.log": common[1:]}
+    )
+    (anomaly,) = summary["episodes"][0]["anomalies"]
     assert (anomaly["reason"], anomaly["text"]) == ("node-specific", "ledger checksum differs")
 
 
 @pytest.mark.parametrize("wrapped", [True, False])
 def test_a_cause_may_predate_the_start_of_a_wrapped_log(triage: Triage, wrapped: bool) -> None:
     head = [(0, 'ration":"100ms"}')] if wrapped else routine()[:1]
-    known = triage({"etcd-cp-1.log": head + slow_disk(HOUR + 100), "kubelet-cp-1.log": lease_errors(HOUR)})
-    assert ("lease" in {link["kind"] for link in first(known)["chain"]}) is wrapped
-    assert first(known)["confidence"] == ("high" if wrapped else "medium")
-    assert known["episodes"][0]["truncated"] == (["etcd-cp-1.log"] if wrapped else [])
+    summary = triage({"etcd-cp-1.log": head + slow_disk(HOUR + 100), "kubelet-cp-1.log": lease_errors(HOUR)})
+    assert ("lease" in {link["kind"] for link in first(summary)["chain"]}) is wrapped
+    assert first(summary)["confidence"] == ("high" if wrapped else "medium")
+    assert summary["episodes"][0]["truncated"] == (["etcd-cp-1.log"] if wrapped else [])
 
 
 def test_an_election_stays_in_the_episode_of_its_cause(tmp_path: Path) -> None:
-    known = gather([Path(__file__).parents[2] / "data/examples/slow-disk"], tmp_path / "incident").to_dict()
-    assert len(known["episodes"]) == 1
-    assert "election" in {link["kind"] for link in first(known)["chain"]}
+    summary = gather([Path(__file__).parents[2] / "data/examples/slow-disk"], tmp_path / "incident").to_dict()
+    assert len(summary["episodes"]) == 1
+    assert "election" in {link["kind"] for link in first(summary)["chain"]}
 
 
 def test_a_symptom_alone_has_low_confidence(triage: Triage) -> None:
@@ -244,55 +253,63 @@ def test_a_symptom_alone_has_low_confidence(triage: Triage) -> None:
 
 
 def test_equally_good_causes_come_with_a_command_to_decide(triage: Triage) -> None:
-    skew = zap([5, 15], "error", "write /data/000012.log: no space left on device")
-    ranking = triage({"etcd-cp-1.log": slow_disk(0), "ledger-cp-2.log": skew})["ranking"]
-    assert ranking["decide_by"][0]["between"] == [one["name"] for one in ranking["causes"]]
-    total = sum(one["probability"] for one in ranking["causes"])
+    full_disk = zap([5, 15], "error", "write /data/000012.log: no space left on device")
+    ranking = triage({"etcd-cp-1.log": slow_disk(0), "ledger-cp-2.log": full_disk})["ranking"]
+    assert ranking["decide_by"][0]["between"] == [entry["name"] for entry in ranking["causes"]]
+    total = sum(entry["probability"] for entry in ranking["causes"])
     assert total + ranking["none_of_these"] + ranking["nothing_failed"] == pytest.approx(1)
 
 
 def test_advice_names_the_vault_pod_rather_than_its_node(triage: Triage) -> None:
-    known = triage(
+    summary = triage(
         {"vault-0.log": [(0, f"{stamp(0)[:23]}Z [INFO]  core: vault is sealed")]}, given={"vault-0": "m-1"}
     )
-    assert "vault-0" in known["ranking"]["advice"][0]["do"]
-    assert "vault-0" in first(known)["components"]
+    assert "vault-0" in summary["ranking"]["advice"][0]["do"]
+    assert "vault-0" in first(summary)["components"]
 
 
 def test_episodes_are_selected_by_time_period_or_index(triage: Triage, tmp_path: Path) -> None:
     log = routine() + slow_disk(5 * HOUR) + slow_disk(30 * HOUR)
-    known = triage({"nodes.json": nodes(), "etcd-cp-1.log": log, "kubelet-cp-1.log": lease_errors(5 * HOUR)})
-    assert (len(known["episodes"]), known["episode"]) == (2, 0)
-    later = select(known, index=1)
-    assert later["ranking"]["causes"] == known["episodes"][1]["causes"]
-    assert select(known, at=ZERO + 29 * HOUR) == select(known, within=(ZERO + 20 * HOUR, math.inf)) == later
+    summary = triage(
+        {"nodes.json": nodes(), "etcd-cp-1.log": log, "kubelet-cp-1.log": lease_errors(5 * HOUR)}
+    )
+    assert (len(summary["episodes"]), summary["episode"]) == (2, 0)
+    later = select(summary, index=1)
+    assert later["ranking"]["causes"] == summary["episodes"][1]["causes"]
+    assert (
+        select(summary, at=ZERO + 29 * HOUR) == select(summary, within=(ZERO + 20 * HOUR, math.inf)) == later
+    )
     assert (
         open_incident([tmp_path / "incident"], tmp_path / "scratch", at=ZERO + 30 * HOUR)[1]["episode"] == 1
     )
     with pytest.raises(InputError, match="0 to 1"):
-        select(known, index=2)
+        select(summary, index=2)
 
 
 def test_the_end_of_the_selected_period_is_not_a_recovery(triage: Triage) -> None:
-    known = triage({"etcd-cp-1.log": slow_disk(0, 360)}, within=(-math.inf, ZERO + 600))
-    assert known["ongoing"] is True
+    summary = triage({"etcd-cp-1.log": slow_disk(0, 360)}, within=(-math.inf, ZERO + 600))
+    assert summary["ongoing"] is True
 
 
 def test_an_incident_stored_without_episodes_opens_as_one(triage: Triage, tmp_path: Path) -> None:
-    known = triage({"etcd-cp-1.log": slow_disk(0)})
+    summary = triage({"etcd-cp-1.log": slow_disk(0)})
     added = ("ongoing", "capture", "episodes", "episode", "headline", "background", "other_errors")
     (tmp_path / "incident" / GATHERED).write_text(
-        json.dumps({k: v for k, v in known.items() if k not in added})
+        json.dumps({k: v for k, v in summary.items() if k not in added})
     )
     stored = gathered_in(tmp_path / "incident")
     assert (stored["ongoing"], first(stored)["kind"]) == (None, "slow-disk")
-    assert stored["episodes"][0].keys() == known["episodes"][0].keys()
+    assert stored["episodes"][0].keys() == summary["episodes"][0].keys()
 
 
 def test_a_condition_that_fails_at_capture_is_simulated_without_an_end(
     triage: Triage, tmp_path: Path
 ) -> None:
     ((_, listed),) = nodes(False, "container runtime network not ready: cni plugin not initialized")
-    known = triage({"nodes.json": [(0, listed.replace("cp-", "worker-"))]}, topology=reference())
-    played = simulated(Incident.load(tmp_path / "incident"), known).to_dict()
-    assert (first(known)["fault"], played["why_not"], played["end_seen"]) == ("network-plugin", None, False)
+    summary = triage({"nodes.json": [(0, listed.replace("cp-", "worker-"))]}, topology=reference())
+    simulation = simulated(Incident.load(tmp_path / "incident"), summary).to_dict()
+    assert (first(summary)["fault"], simulation["why_not"], simulation["end_seen"]) == (
+        "network-plugin",
+        None,
+        False,
+    )

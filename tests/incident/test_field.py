@@ -1,4 +1,4 @@
-"""Public incidents: every line of what people saved is understood, what must be said is said, and nothing false."""
+"""Regression test over the published incidents that `field` evaluates."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A folder of what people saved becomes an incident: one clock, the cluster's own names, facts with their lines."""
+"""Tests of the pipeline from a folder of logs to a stored incident."""
 
 from __future__ import annotations
 
@@ -44,35 +44,35 @@ def saved(tmp_path: Path) -> Path:
 
 
 def test_files_become_an_incident_whose_facts_name_machines(saved: Path, tmp_path: Path) -> None:
-    made = gather([saved], tmp_path / "incident")
-    (fact,) = [one for one in made.findings if one.kind == "nospace"]
-    assert (fact.component, "cp-2" in fact.text, "fragment" in fact.text) == ("etcd", True, True)
-    assert fact.start[0] <= 1777629607.25 <= fact.start[1]
-    assert {machine.name for machine in made.incident.topology.machines} == {"cp-1", "cp-2"}
-    assert [one for one in made.incident.not_collected if one.startswith("photo.png")]
+    result = gather([saved], tmp_path / "incident")
+    (finding,) = [entry for entry in result.findings if entry.kind == "nospace"]
+    assert (finding.component, "cp-2" in finding.text, "fragment" in finding.text) == ("etcd", True, True)
+    assert finding.start[0] <= 1777629607.25 <= finding.start[1]
+    assert {machine.name for machine in result.incident.topology.machines} == {"cp-1", "cp-2"}
+    assert [entry for entry in result.incident.not_collected if entry.startswith("photo.png")]
 
 
 def test_the_folder_is_read_like_any_other_incident(saved: Path, tmp_path: Path) -> None:
-    made = gather([saved], tmp_path / "incident").incident
-    again = Incident.load(tmp_path / "incident")
-    assert (again.timeline, again.rows, again.topology.machines) == (
-        made.timeline,
-        made.rows,
-        made.topology.machines,
+    original = gather([saved], tmp_path / "incident").incident
+    loaded = Incident.load(tmp_path / "incident")
+    assert (loaded.timeline, loaded.rows, loaded.topology.machines) == (
+        original.timeline,
+        original.rows,
+        original.topology.machines,
     )
 
 
 def test_every_event_has_its_line_as_it_was_written(saved: Path, tmp_path: Path) -> None:
     gather([saved], tmp_path / "incident")
-    said = list(events(tmp_path / "incident"))
-    (raised,) = [one for one in said if one["file"] == "etcd-cp-2.log"]
+    all_events = list(events(tmp_path / "incident"))
+    (raised,) = [event for event in all_events if event["file"] == "etcd-cp-2.log"]
     assert (raised["raw"], raised["line"], raised["component"]) == (LOG.rstrip(), 1, "cp-2")
-    undated = [one for one in said if one["from"] is None]
-    assert {one["file"] for one in undated} == {"status.txt", "members.txt"}
+    undated = [event for event in all_events if event["from"] is None]
+    assert {event["file"] for event in undated} == {"status.txt", "members.txt"}
 
 
 def test_no_cause_is_ranked_of_files_whoever_asks(saved: Path, tmp_path: Path) -> None:
-    """Of most parts nothing is known: the ranking took that for health, and said that nothing had failed."""
+    """Logs leave most states unknown, which the simulation would mistake for health."""
     gather([saved], tmp_path / "incident")
     with pytest.raises(InputError, match=r"recording.*meshlab incident "):
         post_mortem(tmp_path / "incident")
@@ -86,7 +86,7 @@ def test_what_was_watched_is_not_written_over(saved: Path, tmp_path: Path) -> No
 
 
 def test_a_watch_in_the_folder_of_files_is_a_watch(saved: Path, tmp_path: Path) -> None:
-    """`observe` and `ingest` write to the same folder where nobody names one."""
+    """`observe` and `ingest` share a default output folder."""
     gather([saved], tmp_path / "incident")
     begin(tmp_path / "incident", reference(), "night", {})
     incident = read_incident(raw_folder(tmp_path / "incident"))
@@ -96,8 +96,8 @@ def test_a_watch_in_the_folder_of_files_is_a_watch(saved: Path, tmp_path: Path) 
 
 def test_what_is_known_and_was_spoiled_is_said_to_be(saved: Path, tmp_path: Path) -> None:
     gather([saved], tmp_path / "incident")
-    known = json.loads((tmp_path / "incident" / GATHERED).read_text())
-    (tmp_path / "incident" / GATHERED).write_text(json.dumps({**known, "findings": None}))
+    summary = json.loads((tmp_path / "incident" / GATHERED).read_text())
+    (tmp_path / "incident" / GATHERED).write_text(json.dumps({**summary, "findings": None}))
     with pytest.raises(InputError, match=r"gathered\.json.*: findings .*incident ingest"):
         gathered_in(tmp_path / "incident")
 
@@ -113,11 +113,13 @@ def test_lines_that_contradict_each_other_about_time_are_both_named_to_the_reade
         for term, minute in enumerate(minutes.split(), 7):
             log = "[logterm: 6, index: 41"
             vote = f"{log}, vote: 0] cast MsgVote for {'b2' * 8} {log}]"
-            said = f"{member} {'became candidate' if name == 'cp-2' else vote} at term {term}"
-            lines.append(json.dumps({"level": "info", "ts": f"2026-05-01T10:{minute}:00.000Z", "msg": said}))
+            message = f"{member} {'became candidate' if name == 'cp-2' else vote} at term {term}"
+            lines.append(
+                json.dumps({"level": "info", "ts": f"2026-05-01T10:{minute}:00.000Z", "msg": message})
+            )
         (tmp_path / f"etcd-{name}.log").write_text("\n".join(lines))
-    made = gather(sorted(tmp_path.glob("*.log")), tmp_path / "incident")
-    said = made.known["contradictions"][0]
-    assert "etcd-cp-1.log:1" in said and "etcd-cp-1.log:2" in said
-    assert "contradicts" in screen(made.known)
-    assert "contradicts" in markdown(log_report(made.incident, made.known))
+    result = gather(sorted(tmp_path.glob("*.log")), tmp_path / "incident")
+    message = result.known["contradictions"][0]
+    assert "etcd-cp-1.log:1" in message and "etcd-cp-1.log:2" in message
+    assert "contradicts" in screen(result.known)
+    assert "contradicts" in markdown(log_report(result.incident, result.known))

@@ -1,4 +1,4 @@
-"""How the cluster stood when it was last heard of: members, seals, and those of whom nobody spoke."""
+"""Tests of the last known members, seal status and machines without logs."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ vault-2    vault-2.vault-internal:8201    follower    false
 
 
 def known(folder: Path, design: Topology | None = None, **files: str) -> dict[str, Any]:
-    """Gives what is known of files: ``vault_0="…"`` is ``vault-0.log``."""
+    """Analyse logs and return the summary. The keyword ``vault_0`` becomes the file ``vault-0.log``."""
     (folder / "saved").mkdir()
     for name, text in files.items():
         (folder / "saved" / f"{name.replace('_', '-')}.log").write_text(text)
@@ -27,9 +27,9 @@ def known(folder: Path, design: Topology | None = None, **files: str) -> dict[st
 
 
 def test_a_server_stands_as_its_last_line_says(tmp_path: Path) -> None:
-    said = SEALED.format("01", "sealed") + SEALED.format("05", "unsealed")
-    found = known(tmp_path, vault_0=said, vault_1=said + SEALED.format("07", "sealed"))
-    assert [(one["server"], one["sealed"], one["since"][11:19]) for one in found["seals"]] == [
+    log = SEALED.format("01", "sealed") + SEALED.format("05", "unsealed")
+    summary = known(tmp_path, vault_0=log, vault_1=log + SEALED.format("07", "sealed"))
+    assert [(seal["server"], seal["sealed"], seal["since"][11:19]) for seal in summary["seals"]] == [
         ("vault-0", False, "03:05:00"),
         ("vault-1", True, "03:07:00"),
     ]

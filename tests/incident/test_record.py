@@ -1,4 +1,4 @@
-"""An incident as a folder: what is saved is what is loaded."""
+"""Tests of recording, saving and loading incident folders."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ from meshlab.model import InputError
 def test_an_incident_comes_back_as_it_was_saved(tmp_path, cluster):
     incident = replace(from_samples(master_1_dies(), cluster, "night"), notes="paged at 03:12")
     incident.save(tmp_path / "night")
-    again = Incident.load(tmp_path / "night")
-    assert again.timeline == incident.timeline
-    assert again.topology.components == incident.topology.components
-    assert (again.name, again.notes, again.folder) == ("night", "paged at 03:12", tmp_path / "night")
+    loaded = Incident.load(tmp_path / "night")
+    assert loaded.timeline == incident.timeline
+    assert loaded.topology.components == incident.topology.components
+    assert (loaded.name, loaded.notes, loaded.folder) == ("night", "paged at 03:12", tmp_path / "night")
 
 
 def test_raw_files_become_an_incident_with_the_logs_in_its_timeline(tmp_path, cluster):
@@ -38,14 +38,16 @@ def interrupted(*_: object) -> None:
 
 
 def test_ctrl_c_ends_a_watch_and_what_was_seen_is_kept(tmp_path, cluster):
-    found = watch_through(Connections(cluster), tmp_path / "w", math.inf, gather=False, progress=interrupted)
-    again = Incident.load(tmp_path / "w")
-    assert again.timeline == found.timeline
-    assert again.timeline.horizon < 60
+    incident = watch_through(
+        Connections(cluster), tmp_path / "w", math.inf, gather=False, progress=interrupted
+    )
+    loaded = Incident.load(tmp_path / "w")
+    assert loaded.timeline == incident.timeline
+    assert loaded.timeline.horizon < 60
 
 
 class Wakes:
-    """A machine that is silent until the test has been told so some times."""
+    """A probe that times out until the progress callback has reported it as unresponsive `times` times."""
 
     kind = "machine"
     component = "master-1"
@@ -70,20 +72,20 @@ def test_a_watch_that_should_begin_calm_is_begun_anew_but_not_for_ever(
     tmp_path, cluster, monkeypatch, times, within_s, outcome
 ):
     probe = Wakes(times)
-    made = []
-    monkeypatch.setattr(Connections, "probes", lambda _: made.append(probe) or (probe,))
+    created = []
+    monkeypatch.setattr(Connections, "probes", lambda _: created.append(probe) or (probe,))
     monkeypatch.setattr("meshlab.incident.watch.CALM_WITHIN_S", within_s)
     incident = watch_through(
         Connections(cluster),
         tmp_path,
         math.inf,
         calm_s=math.inf,
-        until=lambda seen: probe.told >= 2 and bool(seen.of("master-1")),
+        until=lambda timeline: probe.told >= 2 and bool(timeline.of("master-1")),
         gather=False,
         progress=probe.progress,
     )
-    kept = read_samples(tmp_path / "samples.jsonl").of("machine")["master-1"]
-    assert {one.outcome for one in kept} == {outcome} and made == [probe]
+    samples = read_samples(tmp_path / "samples.jsonl").of("machine")["master-1"]
+    assert {sample.outcome for sample in samples} == {outcome} and created == [probe]
     assert (incident.notes == NOT_CALM) is (outcome == "silent")
 
 

@@ -1,4 +1,4 @@
-"""Rows of logs and events: when they happened, as far as that is known, and who says so."""
+"""Tests of evidence rows: machine names, citations, time bounds and storage."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The state at capture comes from one snapshot, and says what it covers."""
+"""Tests of the state at capture and of its reported coverage."""
 
 from __future__ import annotations
 
@@ -98,6 +98,7 @@ def triage(tmp_path: Path) -> Triage:
 
 
 def verdict(result: Gathered) -> tuple[bool | None, bool | None]:
+    """Return whether the cluster is healthy, and whether the incident is ongoing."""
     return result.known["capture"]["healthy"], result.known["ongoing"]
 
 
@@ -178,11 +179,11 @@ def test_system_records_of_a_snapshot_are_checked(triage: Triage) -> None:
             "EtcdMember", "oak", Health("up"), "Talos", node="oak", id="a1b2c3d4e5f60718", listed=True
         ),
     ]
-    known = triage(Snapshot(records)).known
-    states = {check["name"]: check["healthy"] for check in known["capture"]["checks"]}
+    summary = triage(Snapshot(records)).known
+    states = {check["name"]: check["healthy"] for check in summary["capture"]["checks"]}
     assert states == {"kubelet": False, "vault-0": False, "oak": True}
-    assert known["members"][0]["voters"] == ["oak"]
-    assert known["seals"][0]["sealed"]
+    assert summary["members"][0]["voters"] == ["oak"]
+    assert summary["seals"][0]["sealed"]
 
 
 def test_a_denied_read_is_on_screen_and_in_the_report(tmp_path: Path) -> None:
@@ -234,12 +235,12 @@ def test_losing_reads_never_makes_a_failing_snapshot_healthy(
 ) -> None:
     rng = random.Random(seed)
     kind = rng.choice(KINDS)
-    whole = read_snapshot(write(tmp_path / "dump", dump(kind)))
+    snapshot = read_snapshot(write(tmp_path / "dump", dump(kind)))
     outcome = rng.choice([Outcome.DENIED, Outcome.FAILED, Outcome.ABSENT])
     scope = "" if kind == "Node" else rng.choice(["", "shop"])
-    records = [record for record in whole if record not in whole.of(kind, scope or None)]
+    records = [record for record in snapshot if record not in snapshot.of(kind, scope or None)]
     reads = [
-        replace(read, outcome=outcome, scope=scope) if read.kind == kind else read for read in whole.reads
+        replace(read, outcome=outcome, scope=scope) if read.kind == kind else read for read in snapshot.reads
     ]
     if scope:
         reads.append(Coverage(kind, scope="kube-system"))

@@ -1,4 +1,4 @@
-"""What no fact explains is told all the same, the gravest first: there somebody looks on who was woken."""
+"""Tests of the list of errors that no finding explains."""
 
 from __future__ import annotations
 
@@ -21,19 +21,19 @@ def read(tmp_path: Path, *lines: str) -> dict[str, object]:
 
 def test_errors_that_differ_in_their_numbers_are_told_once(tmp_path: Path) -> None:
     cold = [said(second, "error", f"loaf {second} is cold") for second in range(1, 9)]
-    known = read(tmp_path, said(0, "warn", "the door is open"), *cold, said(30, "info", "bread"))
-    first, second = known["unexplained"]
+    summary = read(tmp_path, said(0, "warn", "the door is open"), *cold, said(30, "info", "bread"))
+    first, second = summary["unexplained"]
     assert (first["text"], first["count"], first["proof"]) == ("loaf 1 is cold", 8, ["oven.log:2"])
     assert (second["severity"], second["text"]) == ("warning", "the door is open")
-    assert known["ranking"]["none_of_these"] > known["ranking"]["nothing_failed"]
-    assert "loaf 1 is cold" in " ".join(screen(known).split()) and "oven.log:2" in screen(known)
+    assert summary["ranking"]["none_of_these"] > summary["ranking"]["nothing_failed"]
+    assert "loaf 1 is cold" in " ".join(screen(summary).split()) and "oven.log:2" in screen(summary)
 
 
 def test_what_a_fact_rests_on_is_not_told_again(tmp_path: Path) -> None:
     full = [said(second, "error", f"write {second}: no space left on device") for second in range(9)]
-    known = read(tmp_path, *full, said(20, "error", "the flour is wet"))
-    assert [one["text"] for one in known["unexplained"]] == ["the flour is wet"]
-    assert known["ranking"]["causes"][0]["fault"] == "full-disk"
+    summary = read(tmp_path, *full, said(20, "error", "the flour is wet"))
+    assert [error["text"] for error in summary["unexplained"]] == ["the flour is wet"]
+    assert summary["ranking"]["causes"][0]["fault"] == "full-disk"
 
 
 def test_a_quiet_log_has_nothing_to_complain_of(tmp_path: Path) -> None:

@@ -20,14 +20,16 @@ from meshlab.model.spec import data_file
 def test_built_in_files_pass_the_checks_for_user_rules() -> None:
     readers = [RuleReader.read(data_file(f"faults/{group}.yaml"), group) for group in GROUPS]
     for reader in readers:
-        reader.verify(KINDS, {*KINDS, *FAULTS, *(one.kind for one in FAULTS.values())})
+        reader.verify(KINDS, {*KINDS, *FAULTS, *(fault.kind for fault in FAULTS.values())})
     assert [str(problem) for reader in readers for problem in reader.problems] == []
     assert sum(len(reader.faults) for reader in readers) == len(BUILT_IN.entries)
 
 
 def test_every_fault_with_signatures_has_a_counterexample() -> None:
-    entries = (one for one in BUILT_IN.entries.values() if one.signatures)
-    assert [one.id for one in entries if not any(signature.ignores for signature in one.signatures)] == []
+    entries = (fault for fault in BUILT_IN.entries.values() if fault.signatures)
+    assert [
+        fault.id for fault in entries if not any(signature.ignores for signature in fault.signatures)
+    ] == []
 
 
 def test_examples_are_classified_as_stated_by_the_whole_catalogue() -> None:
@@ -37,12 +39,12 @@ def test_examples_are_classified_as_stated_by_the_whole_catalogue() -> None:
         for text in (*matcher.signature.matches, *matcher.signature.ignores)
     ]
     texts = sorted({text for _, text, _ in examples})
-    seen = evidence({f"{number}.log": f"{text}\n" for number, text in enumerate(texts)})
+    parsed = evidence({f"{number}.log": f"{text}\n" for number, text in enumerate(texts)})
     matched = defaultdict(list)
-    for match in seen.matched:
+    for match in parsed.matched:
         matched[texts[int(match.row.source.removesuffix(".log"))]].append(match.matcher)
     wrong = [
-        (matcher.fault.id, text, [one.fault.id for one in matched[text]])
+        (matcher.fault.id, text, [other.fault.id for other in matched[text]])
         for matcher, text, expected in examples
         if (matcher in matched[text]) != expected
     ]
@@ -64,7 +66,8 @@ def test_every_fault_has_commands_that_can_be_pasted(value: str | None) -> None:
 
 def test_steps_that_erase_data_are_marked_destructive() -> None:
     unmarked = {
-        one.id: " ".join((one.advice.do, *one.advice.commands, *one.check)) for one in FAULTS.values()
+        fault.id: " ".join((fault.advice.do, *fault.advice.commands, *fault.check))
+        for fault in FAULTS.values()
     }
     assert [
         name for name, text in unmarked.items() if re.search(r"\b(wipe|reset|replace|delete)\b", text)

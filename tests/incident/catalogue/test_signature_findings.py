@@ -1,4 +1,4 @@
-"""Findings cover one burst, count each event once, and earn their advice."""
+"""Tests of signature findings: splitting into bursts, counting, corroboration and advice."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def test_lines_days_apart_are_separate_findings(fault: str) -> None:
         "oom-kill": lambda at: dmesg(at, f"Out of memory: Killed process {at + 7} (web)"),
     }[fault]
     bursts = found(faults(fault), {"worker-1.log": "".join(map(line, (0, 60, 2 * DAY, 2 * DAY + 200)))})
-    assert [one.last[0] - one.start[0] for one in bursts] == pytest.approx([60, 200], abs=2)
+    assert [finding.last[0] - finding.start[0] for finding in bursts] == pytest.approx([60, 200], abs=2)
 
 
 def test_a_long_burst_keeps_its_count_and_last_line() -> None:
@@ -48,7 +48,7 @@ def test_a_long_burst_keeps_its_count_and_last_line() -> None:
 
 @pytest.mark.parametrize(("starts", "counts"), [(1, []), (4, [4])])
 def test_a_service_start_in_three_logs_counts_once(starts: int, counts: list[int]) -> None:
-    def log(delay: float) -> str:
+    def make_log(delay: float) -> str:
         started = "[talos] service[etcd](Running): Started task etcd (PID {}) for container etcd"
         exited = "[talos] service[etcd](Waiting): Error running Containerd(etcd), going to restart forever: exit code 1"
         return "".join(
@@ -57,10 +57,10 @@ def test_a_service_start_in_three_logs_counts_once(starts: int, counts: list[int
         )
 
     logs = {
-        f"{name}-master-1.log": log(0.3 * number)
+        f"{name}-master-1.log": make_log(0.3 * number)
         for number, name in enumerate(("dmesg", "kernel", "machined"))
     }
-    assert [one.count for one in found(faults("crash"), logs)] == counts
+    assert [finding.count for finding in found(faults("crash"), logs)] == counts
 
 
 @pytest.mark.parametrize(
@@ -91,7 +91,9 @@ def test_replacing_hardware_needs_a_second_witness(node: str, second: int, destr
 )
 def test_the_operation_decides_what_an_error_means(error: str, expected: list[str]) -> None:
     log = "".join(dmesg(at, f'[talos] controller failed {{"error": "{error}"}}') for at in (0, 5, 10))
-    assert [one.fault or one.kind for one in found(findings, {"dmesg-worker-1.log": log})] == expected
+    assert [
+        finding.fault or finding.kind for finding in found(findings, {"dmesg-worker-1.log": log})
+    ] == expected
 
 
 def test_a_certificate_finding_gives_only_the_logged_reason() -> None:
@@ -122,7 +124,7 @@ spec:
     receiveBytes: 4096
     lastHandshakeTime: {stamp(0)}
 """
-    assert [one.component for one in found(faults("mesh-pair-down"), {"peers.yaml": status})] == pairs
+    assert [finding.component for finding in found(faults("mesh-pair-down"), {"peers.yaml": status})] == pairs
 
 
 def test_a_kubelet_line_yields_a_command_for_its_pod() -> None:

@@ -60,8 +60,8 @@ def test_a_rule_ignores_other_programs(tmp_path: Path) -> None:
 def test_a_user_rule_takes_a_line_from_the_built_in_rules(
     tmp_path: Path, role: str, kinds: list[str]
 ) -> None:
-    found = triage(tmp_path, f"{RULE}  role: {role}\n", "error: boom: too many open files\n").findings
-    assert [one.kind for one in found] == kinds
+    findings = triage(tmp_path, f"{RULE}  role: {role}\n", "error: boom: too many open files\n").findings
+    assert [finding.kind for finding in findings] == kinds
 
 
 def test_a_pattern_that_would_backtrack_finishes(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""Every occurrence of a fault is a finding of its own, reaches its own episode, and ends at its recovery."""
+"""Each occurrence of a fault is a separate finding and episode, and ends at its recovery."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def test_occurrences_days_apart_reach_separate_episodes(tmp_path: Path, fault: s
         + failure(2 * DAY + 60)
     )
     earlier, later = gather([log], tmp_path / "incident").to_dict()["episodes"]
-    assert [one["causes"][0]["fault"] for one in (earlier, later)] == [fault, fault]
+    assert [episode["causes"][0]["fault"] for episode in (earlier, later)] == [fault, fault]
     assert (earlier["to"][:10], later["to"][:10]) == ("2026-05-02", "2026-05-04")
     assert not later["resolved"]
     assert not recovery or (earlier["resolved"] and f"{log.name}:3" in earlier["resolution"])
@@ -100,14 +100,16 @@ def test_occurrences_days_apart_reach_separate_episodes(tmp_path: Path, fault: s
 def test_a_learner_that_was_promoted_late_is_a_closed_finding() -> None:
     joined = etcd(f"{ONE} switched to configuration voters=({int(ONE, 16)}) learners=({int(TWO, 16)})")
     log = joined(0) + etcd("promote member", promoted_member_id=TWO)(3600)
-    assert [one.recovery for one in found(faults("learner-stuck"), {"etcd.log": log})] == ["etcd.log:2"]
+    assert [finding.recovery for finding in found(faults("learner-stuck"), {"etcd.log": log})] == [
+        "etcd.log:2"
+    ]
 
 
 def test_a_recovery_long_after_the_last_retry_does_not_stretch_the_outage() -> None:
-    (one,) = found(
+    (finding,) = found(
         faults("vault-peer"), {"vault-0.log": append("vault-1")(0) + append("vault-1")(200) + BACK(DAY)}
     )
-    assert (one.recovery, round(one.end[0] - one.start[0])) == ("vault-0.log:3", 200)
+    assert (finding.recovery, round(finding.end[0] - finding.start[0])) == ("vault-0.log:3", 200)
 
 
 def test_a_past_etcd_outage_lasts_while_every_member_has_no_leader() -> None:
@@ -116,14 +118,18 @@ def test_a_past_etcd_outage_lasts_while_every_member_has_no_leader() -> None:
         + etcd(f"{member} elected leader {TWO} at term 8")(900)
         for member, lost in ((ONE, 0), (TWO, 300))
     }
-    (one,) = found(faults("no-leader"), logs)
-    assert (one.state, one.end[0] - one.start[0]) == (State.NO_LEADER, pytest.approx(600, abs=3))
+    (finding,) = found(faults("no-leader"), logs)
+    assert (finding.state, finding.end[0] - finding.start[0]) == (State.NO_LEADER, pytest.approx(600, abs=3))
 
 
 def test_api_servers_that_fail_on_different_days_are_each_reported() -> None:
     logged = [(0, "m-1", "crash"), (DAY, "m-1", "crash"), (2 * DAY, "m-2", "crash"), (3 * DAY, "m-3", "slow")]
     rows = (Row(at, at, "", node, kind, "", node, at, actor="kube-apiserver") for at, node, kind in logged)
-    assert [one.start[0] for one in one_api_server(Evidence(tuple(rows), NOTHING_DRAWN))] == [0, DAY, 2 * DAY]
+    assert [finding.start[0] for finding in one_api_server(Evidence(tuple(rows), NOTHING_DRAWN))] == [
+        0,
+        DAY,
+        2 * DAY,
+    ]
 
 
 @pytest.mark.parametrize(
@@ -152,33 +158,36 @@ def test_api_servers_that_fail_on_different_days_are_each_reported() -> None:
 def test_only_the_failed_object_can_recover(
     fault: str, failure: str, recovery: str, names: tuple[str, str]
 ) -> None:
-    own, other = names
-    texts = (failure.format(own), failure.format(own), recovery.format(other), recovery.format(own))
+    failed, other = names
+    texts = (failure.format(failed), failure.format(failed), recovery.format(other), recovery.format(failed))
     log = "".join(dmesg(text)(20 * number) for number, text in enumerate(texts))
-    assert [one.recovery for one in found(faults(fault), {"dmesg-m-1.log": log})] == ["dmesg-m-1.log:4"]
+    assert [finding.recovery for finding in found(faults(fault), {"dmesg-m-1.log": log})] == [
+        "dmesg-m-1.log:4"
+    ]
 
 
 def test_indexed_consequences_equal_a_comparison_of_all_pairs() -> None:
     import networkx as nx
 
-    draw = random.Random(0)
-    some = []
-    for fault in draw.choices(list(FAULTS.values()), k=150):
-        at = draw.uniform(0, 20_000)
-        start = draw.choice([(at, at), (at, at + 800), (at, at + 5000), UNKNOWN])
-        end = draw.choice([None, (at + 60, at + 61)])
-        some.append(Finding(fault.kind, draw.choice("abc"), "", start, end, fault=fault.id))
+    rng = random.Random(0)
+    findings = []
+    for fault in rng.choices(list(FAULTS.values()), k=150):
+        at = rng.uniform(0, 20_000)
+        start = rng.choice([(at, at), (at, at + 800), (at, at + 5000), UNKNOWN])
+        end = rng.choice([None, (at + 60, at + 61)])
+        findings.append(Finding(fault.kind, rng.choice("abc"), "", start, end, fault=fault.id))
 
     def follows(cause: Finding, effect: Finding) -> bool:
-        over = cause.end and effect.start[0] > cause.end[1] + LATER_S
-        in_time = cause.start == UNKNOWN or (effect.start[1] >= cause.start[0] - SLACK_S and not over)
+        too_late = cause.end and effect.start[0] > cause.end[1] + LATER_S
+        in_time = cause.start == UNKNOWN or (effect.start[1] >= cause.start[0] - SLACK_S and not too_late)
         in_place = effect.kind in EVERYWHERE or effect.component == cause.component
         return cause is not effect and effect.kind in FAULTS[cause.fault].leads_to and in_time and in_place
 
     direct = {
-        n: [m for m, effect in enumerate(some) if follows(cause, effect)] for n, cause in enumerate(some)
+        n: [m for m, effect in enumerate(findings) if follows(cause, effect)]
+        for n, cause in enumerate(findings)
     }
-    index = Consequences(some, Evidence((), NOTHING_DRAWN))
+    index = Consequences(findings, Evidence((), NOTHING_DRAWN))
     graph = nx.DiGraph(direct)
     assert {n: index.direct(n) for n in direct} == direct
     assert all(index.reached(n) == nx.descendants(graph, n) for n in direct)

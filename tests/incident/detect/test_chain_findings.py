@@ -1,4 +1,4 @@
-"""Chain nodes: who killed them, how far they went back, why they stand; and what looks like it and is another fact."""
+"""Tests of the chain node detectors: OOM kills, rewinds, rejected blocks, stalls and limits."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ SYSTEMD = "2026-05-02T03:00:00+00:00 node-7 systemd[1]: "
 
 
 def killed(clock: str, uptime: float, pid: int, process: str = "agave-validator", group: str = "") -> str:
-    out = f"Memory {group} out of memory" if group else "Out of memory"
-    told = f"Killed process {pid} ({process}) total-vm:9kB, anon-rss:{200 * GIB_KB}kB, file-rss:0kB"
-    return f"2026-05-02T{clock}+00:00 node-7 kernel: [{uptime:.6f}] {out}: {told}\n"
+    reason = f"Memory {group} out of memory" if group else "Out of memory"
+    victim = f"Killed process {pid} ({process}) total-vm:9kB, anon-rss:{200 * GIB_KB}kB, file-rss:0kB"
+    return f"2026-05-02T{clock}+00:00 node-7 kernel: [{uptime:.6f}] {reason}: {victim}\n"
 
 
 def agave(clock: str, text: str) -> str:
@@ -31,20 +31,22 @@ JOURNAL = {"__REALTIME_TIMESTAMP": "1777690800000000", "_HOSTNAME": "node-7", "S
 
 
 def test_kills_are_counted_once_however_many_files_tell_of_them() -> None:
-    again = json.dumps({**JOURNAL, "MESSAGE": THREE.split("] ", 1)[1].split("\n")[0]})
+    duplicate = json.dumps({**JOURNAL, "MESSAGE": THREE.split("] ", 1)[1].split("\n")[0]})
     by_systemd = SYSTEMD + "sol.service: A process of this unit has been killed by the OOM killer.\n"
-    (kill,) = found(kills.by_kernel, {"syslog.log": THREE + by_systemd, "journal.jsonl": again})
+    (kill,) = found(kills.by_kernel, {"syslog.log": THREE + by_systemd, "journal.jsonl": duplicate})
     assert mentions(kill, "agave-validator", "node-7", "kernel", "3 times", "200 GiB")
     assert mentions(kill, "node-7 stayed up")
     assert (kill.kind, kill.component, kill.state) == ("oom-kill", "solana", State.DEGRADED)
 
 
 def test_a_killer_that_was_called_tells_of_no_memory_even_where_nobody_says_whom_it_killed() -> None:
-    called = "[    9.000000] baker invoked oom-killer: gfp_mask=0xcc0(GFP_KERNEL), order=0, oom_score_adj=0\n"
+    invoked = (
+        "[    9.000000] baker invoked oom-killer: gfp_mask=0xcc0(GFP_KERNEL), order=0, oom_score_adj=0\n"
+    )
     killed = "[    9.100000] Killed process 7 (baker) total-vm:9kB, anon-rss:8kB, file-rss:0kB\n"
-    (finding,) = found([kills.without_memory, kills.by_kernel], {"dmesg.txt": called})
+    (finding,) = found([kills.without_memory, kills.by_kernel], {"dmesg.txt": invoked})
     assert mentions(finding, "memory", "baker")
-    assert not found(kills.without_memory, {"dmesg.txt": called + killed})
+    assert not found(kills.without_memory, {"dmesg.txt": invoked + killed})
 
 
 def test_a_process_lived_from_its_start_to_the_kill() -> None:
@@ -73,15 +75,15 @@ def test_a_limit_of_a_group_is_no_lack_of_memory_of_the_machine() -> None:
 
 
 @pytest.mark.parametrize(
-    ("point", "told"), [("clean_accounts total_us=7i", False), ("memory-stats total=7i", True)]
+    ("point", "reported"), [("clean_accounts total_us=7i", False), ("memory-stats total=7i", True)]
 )
-def test_a_validator_that_does_not_clean_its_accounts_is_told(point: str, told: bool) -> None:
+def test_missing_account_cleanup_is_reported(point: str, reported: bool) -> None:
     log = agave("02:10:00", "Starting validator with: x") + agave(
         "02:30:00", "datapoint: memory-stats total=7i"
     )
     log += agave("02:40:00", f"datapoint: {point}")
     (kill,) = found(kills.by_kernel, {"syslog.log": THREE, "agave.log": log})
-    assert ("no clean_accounts" in kill.text) is told
+    assert ("no clean_accounts" in kill.text) is reported
 
 
 def test_a_process_that_systemd_killed_is_no_kill_for_memory() -> None:
@@ -107,9 +109,9 @@ def imported(clock: str, age: str) -> str:
 
 
 def test_a_node_that_was_killed_goes_back_to_what_stood_on_its_disk() -> None:
-    (back,) = found(rewinds.unclean, {"syslog.log": LATE + KILLED, "geth.log": OLD + MISSING + LOADED})
+    (rewind,) = found(rewinds.unclean, {"syslog.log": LATE + KILLED, "geth.log": OLD + MISSING + LOADED})
     assert mentions(
-        back,
+        rewind,
         "geth",
         "node-7",
         "signal 9",
@@ -121,7 +123,7 @@ def test_a_node_that_was_killed_goes_back_to_what_stood_on_its_disk() -> None:
         "21,470,000",
         "4 days 4 h",
     )
-    assert (back.kind, back.component, back.end, back.state) == (
+    assert (rewind.kind, rewind.component, rewind.end, rewind.state) == (
         "unclean-shutdown",
         "ethereum",
         None,
@@ -140,11 +142,11 @@ def test_a_few_blocks_back_are_what_chains_do() -> None:
 
 def test_a_node_says_how_long_it_still_needs() -> None:
     log = MISSING + LOADED + imported("04:01:09", "4d2h10m")
-    (back,) = found(rewinds.unclean, {"geth.log": log})
-    assert mentions(back, "2 days 1 h")
-    (back,) = found(rewinds.unclean, {"geth.log": log + imported("09:00:00", "2m")})
-    assert mentions(back, "caught up", "08:59:59Z")
-    assert back.end is not None
+    (rewind,) = found(rewinds.unclean, {"geth.log": log})
+    assert mentions(rewind, "2 days 1 h")
+    (rewind,) = found(rewinds.unclean, {"geth.log": log + imported("09:00:00", "2m")})
+    assert mentions(rewind, "caught up", "08:59:59Z")
+    assert rewind.end is not None
 
 
 def test_each_time_that_a_node_goes_back_is_a_fact() -> None:
@@ -158,18 +160,18 @@ def test_each_time_that_a_node_goes_back_is_a_fact() -> None:
 
 def test_a_container_that_exited_with_137_was_killed() -> None:
     log = "".join(f"geth-1  | {line}\n" for line in (MISSING + LOADED).splitlines())
-    (back,) = found(rewinds.unclean, {"compose.log": f"geth-1 exited with code 137\n{log}"})
-    assert mentions(back, "geth", "signal 9 and", "state")
-    assert back.start[0] > 0
+    (rewind,) = found(rewinds.unclean, {"compose.log": f"geth-1 exited with code 137\n{log}"})
+    assert mentions(rewind, "geth", "signal 9 and", "state")
+    assert rewind.start[0] > 0
 
 
 def test_reth_goes_back_to_where_its_files_agree() -> None:
     status = "2026-05-02T02:59:00.000000Z  INFO Status connected_peers=31 latest_block=21500000\n"
     unwound = "Executing an unwind after a failed storage consistency check. unwind_target=Unwind(21400000)"
     log = f"{status}2026-05-02T03:01:00.000000Z  INFO {unwound}\n"
-    (back,) = found(rewinds.unclean, {"syslog.log": KILLED.replace("geth", "reth"), "reth.log": log})
-    assert back.kind == "unclean-shutdown"
-    assert mentions(back, "100,000", "21,500,000", "21,400,000")
+    (rewind,) = found(rewinds.unclean, {"syslog.log": KILLED.replace("geth", "reth"), "reth.log": log})
+    assert rewind.kind == "unclean-shutdown"
+    assert mentions(rewind, "100,000", "21,500,000", "21,400,000")
 
 
 def tron(clock: str, text: str, level: str = "ERROR") -> str:
@@ -182,8 +184,8 @@ def refusal(clock: str, block: int = 700, reason: str = "Does not support code :
 
 def node(clock: str, block: int, version: str = "4.7.1") -> str:
     millis = 1_777_680_000_000 + int(clock[:2]) * 3_600_000 + int(clock[3:5]) * 60_000
-    asked = {"block": f"Num:{block},ID:00ab", "solidityBlock": f"Num:{block - 20},ID:00ab", "peerList": []}
-    return json.dumps({**asked, "configNodeInfo": {"codeVersion": version}, "currentTimeMillis": millis})
+    status = {"block": f"Num:{block},ID:00ab", "solidityBlock": f"Num:{block - 20},ID:00ab", "peerList": []}
+    return json.dumps({**status, "configNodeInfo": {"codeVersion": version}, "currentTimeMillis": millis})
 
 
 RESTARTED = tron(
@@ -193,9 +195,9 @@ RESTARTED = tron(
 
 def test_a_rule_that_a_node_does_not_know_stops_it_before_and_after_a_restart() -> None:
     log = refusal("03:00:00") + RESTARTED + refusal("05:00:09")
-    (old,) = found(refusals.too_old, {"node.json": node("06:00", 699), "tron.log": log})
+    (finding,) = found(refusals.too_old, {"node.json": node("06:00", 699), "tron.log": log})
     assert mentions(
-        old,
+        finding,
         "tron",
         "block 699",
         "03:00:00Z",
@@ -207,25 +209,25 @@ def test_a_rule_that_a_node_does_not_know_stops_it_before_and_after_a_restart() 
         "Does not support code : 88",
         "upgrade",
     )
-    assert (old.kind, old.component) == ("missed-upgrade", "tron")
+    assert (finding.kind, finding.component) == ("missed-upgrade", "tron")
 
 
 def test_a_block_that_is_refused_for_what_the_node_holds_is_no_missed_upgrade() -> None:
-    own = "account has insufficient balance"
+    reason = "account has insufficient balance"
     files = {
         "node.json": node("06:00", 699),
-        "tron.log": refusal("03:00:00", 700, own) + refusal("05:00:09", 700, own),
+        "tron.log": refusal("03:00:00", 700, reason) + refusal("05:00:09", 700, reason),
     }
     assert not found(refusals.too_old, files)
-    (same,) = found(refusals.same_block, files)
-    assert mentions(same, "again", "05:00:09Z", own)
+    (finding,) = found(refusals.same_block, files)
+    assert mentions(finding, "again", "05:00:09Z", reason)
 
 
 def test_a_node_that_got_past_a_block_stands_no_more() -> None:
     files = {"node.json": node("06:00", 900, "4.8.0"), "tron.log": refusal("03:00:00") + refusal("05:00:09")}
-    (old,) = found(refusals.too_old, files)
-    assert mentions(old, "resumed", "06:00:00Z")
-    assert old.end is not None
+    (finding,) = found(refusals.too_old, files)
+    assert mentions(finding, "resumed", "06:00:00Z")
+    assert finding.end is not None
 
 
 def lighthouse(second: int, text: str) -> str:
@@ -241,10 +243,10 @@ RETH = (
 
 
 def test_timeouts_between_two_clients_follow_from_a_fork_that_one_does_not_know() -> None:
-    (old,) = found(refusals.too_old, {"reth.log": RETH, "lighthouse.log": FORK + SYNCING + SILENT})
-    assert old.kind == "missed-fork"
-    assert "7,200 slots (1 day) behind" in old.text
-    assert mentions(old, "timeouts", "once", "consequence", "reth")
+    (finding,) = found(refusals.too_old, {"reth.log": RETH, "lighthouse.log": FORK + SYNCING + SILENT})
+    assert finding.kind == "missed-fork"
+    assert "7,200 slots (1 day) behind" in finding.text
+    assert mentions(finding, "timeouts", "once", "consequence", "reth")
 
 
 @pytest.mark.parametrize("log", [FORK, SYNCING + SILENT], ids=["a stray peer", "no fork"])
@@ -253,23 +255,23 @@ def test_neither_a_stray_block_nor_a_timeout_alone_is_a_missed_fork(log: str) ->
 
 
 def test_a_node_that_answers_at_one_height_stands() -> None:
-    asked = [node(clock, 699) for clock in ("03:00", "03:04", "03:09")]
-    (stands,) = found(heights.standing, {"polls.jsonl": "\n".join(asked)})
-    assert mentions(stands, "tron", "block 699", "03:00:00Z", "9 min")
-    (over,) = found(heights.standing, {"polls.jsonl": "\n".join([*asked, node("03:10", 730)])})
-    assert (stands.end, over.recovery) == (None, "polls.jsonl:4")
+    polls = [node(clock, 699) for clock in ("03:00", "03:04", "03:09")]
+    (stall,) = found(heights.standing, {"polls.jsonl": "\n".join(polls)})
+    assert mentions(stall, "tron", "block 699", "03:00:00Z", "9 min")
+    (recovered,) = found(heights.standing, {"polls.jsonl": "\n".join([*polls, node("03:10", 730)])})
+    assert (stall.end, recovered.recovery) == (None, "polls.jsonl:4")
 
 
 def test_a_height_that_is_measured_may_stand_too() -> None:
-    def answer(last: int) -> str:
-        values = [[1_777_690_800 + 60 * place, str(699 if place < 9 else last)] for place in range(10)]
+    def make_query_result(last: int) -> str:
+        values = [[1_777_690_800 + 60 * index, str(699 if index < 9 else last)] for index in range(10)]
         metric = {"__name__": "chain_head_block", "instance": "10.40.0.12:6060"}
         result = [{"metric": metric, "values": values}]
         return json.dumps({"status": "success", "data": {"resultType": "matrix", "result": result}})
 
-    (stands,) = found(heights.standing, {"q.json": answer(699)}, reference())
-    assert (stands.component, stands.kind) == ("ethereum", "chain-stands")
-    assert mentions(stands, "block 699")
+    (stall,) = found(heights.standing, {"q.json": make_query_result(699)}, reference())
+    assert (stall.component, stall.kind) == ("ethereum", "chain-stands")
+    assert mentions(stall, "block 699")
 
 
 MAPPED = (
@@ -290,20 +292,20 @@ def test_files_that_cannot_be_mapped_are_no_lack_of_memory() -> None:
 
 
 def test_a_limit_may_be_known_from_what_somebody_typed() -> None:
-    typed = "root@node-7:~# sysctl vm.max_map_count\nvm.max_map_count = 65530\n"
+    terminal_output = "root@node-7:~# sysctl vm.max_map_count\nvm.max_map_count = 65530\n"
     log = agave("03:10:00", MAPPED).replace("INFO ", "ERROR")
-    (limit,) = found(limits.reached, {"agave.log": log, "node-7.txt": typed})
+    (limit,) = found(limits.reached, {"agave.log": log, "node-7.txt": terminal_output})
     assert limit.text.endswith("65530")
 
 
 def test_a_validator_that_finds_only_slow_snapshots_does_not_start() -> None:
-    given_up = "The snapshot download is too slow, throughput: {} < min speed 10485760 bytes/sec, try a different node"
-    log = "".join(agave(f"03:0{n}:00", given_up.format(1048576 * n)) for n in (1, 2, 3))
+    too_slow = "The snapshot download is too slow, throughput: {} < min speed 10485760 bytes/sec, try a different node"
+    log = "".join(agave(f"03:0{n}:00", too_slow.format(1048576 * n)) for n in (1, 2, 3))
     (slow,) = found(faults("snapshot"), {"agave.log": log})
     assert (slow.component, slow.count) == ("solana", 3) and mentions(slow, "10485760", "3145728")
     loaded = agave("03:09:00", "snapshot untar took 59.3s")
-    (over,) = found(faults("snapshot"), {"agave.log": log + loaded})
-    assert (slow.recovery, over.recovery) == ("", "agave.log:4")
+    (recovered,) = found(faults("snapshot"), {"agave.log": log + loaded})
+    assert (slow.recovery, recovered.recovery) == ("", "agave.log:4")
 
 
 def alone(*minutes: int, lacks: str = "no consensus updates received in a while") -> str:
@@ -312,9 +314,9 @@ def alone(*minutes: int, lacks: str = "no consensus updates received in a while"
 
 def test_a_client_that_nobody_calls_stands_without_a_fault_of_its_own() -> None:
     crash = SYSTEMD + "lighthouse.service: Main process exited, code=exited, status=1/FAILURE\n"
-    (stands,) = found(partners.missing, {"syslog.log": crash, "geth.log": alone(5, 10, 15)})
+    (stall,) = found(partners.missing, {"syslog.log": crash, "geth.log": alone(5, 10, 15)})
     assert mentions(
-        stands,
+        stall,
         "geth",
         "node-7",
         "03:05:00Z",
@@ -329,14 +331,13 @@ def test_a_client_that_nobody_calls_stands_without_a_fault_of_its_own() -> None:
 def test_clients_miss_each_other_for_a_while_after_a_start() -> None:
     after_start = alone(5, 7, lacks="never received consensus updates")
     assert not found(partners.missing, {"geth.log": after_start})
-    assert found(
-        partners.missing, {"geth.log": alone(5)}
-    )  # it had been called before, and waited for minutes
+    # This message means that geth received updates earlier and has since waited for minutes.
+    assert found(partners.missing, {"geth.log": alone(5)})
     assert not found(partners.missing, {"geth.log": alone(5, 15), "lighthouse.log": FORK})
 
 
 @pytest.mark.parametrize(
-    ("said", "fault"),
+    ("message", "fault"),
     [
         ("Load from snapshot failed: MismatchedSlotHash((9, a), (9, b))", "bad-snapshot"),
         ("failed to load bank: failed to unpack snapshot archive", "bad-snapshot"),
@@ -345,10 +346,10 @@ def test_clients_miss_each_other_for_a_while_after_a_start() -> None:
         ("blockstore: Corruption: bad block checksum", "damaged-chain"),
     ],
 )
-def test_a_snapshot_that_does_not_fit_is_told_from_a_damaged_ledger(said: str, fault: str) -> None:
-    panic = f"thread 'solMain' panicked at core/src/validator.rs:9:9:\n{said}\n"
+def test_bad_snapshot_differs_from_damaged_ledger(message: str, fault: str) -> None:
+    panic = f"thread 'solMain' panicked at core/src/validator.rs:9:9:\n{message}\n"
     assert [
-        one.fault for one in found(faults("damaged-chain", "bad-snapshot"), {"validator.log": panic})
+        finding.fault for finding in found(faults("damaged-chain", "bad-snapshot"), {"validator.log": panic})
     ] == [fault] * bool(fault)
 
 
@@ -363,11 +364,11 @@ def test_another_result_than_the_block_says_is_told_at_once() -> None:
 
 
 def test_a_node_that_all_peers_send_away_for_its_version_is_too_old() -> None:
-    away = (
+    disconnect = (
         "05:24:{:02}.536 INFO  [worker-3] [net](HandshakeHandler.java:82) Handshake Receive from /192.0.2.1:18888,"
         " type: P2P_DISCONNECT\nreason: {}\n"
     )
-    log = "".join(away.format(second, "INCOMPATIBLE_VERSION") for second in range(3))
+    log = "".join(disconnect.format(second, "INCOMPATIBLE_VERSION") for second in range(3))
     (finding,) = found(faults("missed-upgrade"), {"tron.log": log})
     assert finding.kind == "missed-upgrade"
     assert not found(

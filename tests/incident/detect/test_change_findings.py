@@ -1,4 +1,4 @@
-"""What changed stands in one lane, once each, whoever tells of it and however often."""
+"""Tests of change detection: each change is listed once, whichever log reports it."""
 
 from __future__ import annotations
 
@@ -19,9 +19,11 @@ def trail(event: str, second: int = 5, **asked: str) -> str:
 
 
 def told(files: dict[str, str]) -> list[str]:
-    every = found(changes.lane, files)
-    assert {(one.kind, one.component, one.state) for one in every} <= {("change", "changes", None)}
-    return [one.text for one in every]
+    findings = found(changes.lane, files)
+    assert {(finding.kind, finding.component, finding.state) for finding in findings} <= {
+        ("change", "changes", None)
+    }
+    return [finding.text for finding in findings]
 
 
 def test_a_change_is_told_once_with_how_often_it_was() -> None:
@@ -44,15 +46,17 @@ def test_members_and_instances_stand_beside_what_was_typed() -> None:
         "source": "aws.ec2",
         "time": "2026-05-02T03:09:05Z",
     }
-    gone = json.dumps({**event, "detail": {"instance-id": "i-0123456789abcdef0", "state": "terminated"}})
-    instance, member = told({"etcd.log": log, "events.jsonl": gone})
+    terminated = json.dumps(
+        {**event, "detail": {"instance-id": "i-0123456789abcdef0", "state": "terminated"}}
+    )
+    instance, member = told({"etcd.log": log, "events.jsonl": terminated})
     assert mentions(instance, "i-0123456789abcdef0", "terminated") and mentions(
         member, "2bf21d07e5a84c22", "removed"
     )
 
 
 def polled(hour: int, version: str) -> str:
-    asked = {
+    status = {
         "block": "Num:7,ID:00ab",
         "solidityBlock": "Num:6,ID:00ab",
         "peerList": [],
@@ -60,7 +64,7 @@ def polled(hour: int, version: str) -> str:
     }
     millis = 1_777_680_000_000 + hour * 3_600_000
     return (
-        json.dumps({**asked, "configNodeInfo": {"codeVersion": version}, "currentTimeMillis": millis}) + "\n"
+        json.dumps({**status, "configNodeInfo": {"codeVersion": version}, "currentTimeMillis": millis}) + "\n"
     )
 
 

@@ -1,4 +1,4 @@
-"""Clocks and certificates: which of two clocks is behind, and what really expired."""
+"""Tests of the clock and certificate detectors."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What etcd's logs and lists make together; beside each fact stands what looks like it and is another."""
+"""Tests of the etcd detectors, including similar logs that must not match."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ NUMBERS = {id_: int(id_, 16) for id_ in (ONE, TWO, THREE)}
 
 
 def line(second: float, message: str, **fields: Any) -> str:
-    stamp = f"2026-05-02T03:{int(second) // 60:02}:{second % 60:06.3f}Z"
+    timestamp = f"2026-05-02T03:{int(second) // 60:02}:{second % 60:06.3f}Z"
     named = {name.replace("_", "-"): value for name, value in fields.items()}
-    return json.dumps({"level": "info", "ts": stamp, "msg": message, **named}) + "\n"
+    return json.dumps({"level": "info", "ts": timestamp, "msg": message, **named}) + "\n"
 
 
 def listed(*ids: str, status: str = "started") -> str:
@@ -46,8 +46,8 @@ def test_a_change_of_the_leader_says_who_and_how_long_nobody_led() -> None:
 
 
 def test_a_leader_that_hands_over_was_not_lost() -> None:
-    asked = line(2.9, f"{ONE} [term 7] starts to transfer leadership to {TWO}")
-    (change,) = found(leaders.changes, {"etcd-master-2.log": LOST, "etcd-master-1.log": asked})
+    transfer = line(2.9, f"{ONE} [term 7] starts to transfer leadership to {TWO}")
+    (change,) = found(leaders.changes, {"etcd-master-2.log": LOST, "etcd-master-1.log": transfer})
     assert mentions(change, "transfer")
 
 
@@ -145,20 +145,20 @@ def test_members_that_come_back_with_a_new_version_count_for_the_quorum() -> Non
     assert finding.component == "m-1" or finding.component == "master-1"
     assert mentions(finding, "3.6.2", "m-3", "192.0.2.3", "voters")
     assert "voters known before: 2, after: 3" in finding.text
-    assert not found(members.compared, files)  # the log says why the lists differ
+    assert not found(members.compared, files)  # the log explains the difference
 
 
 def test_that_etcd_lists_a_member_does_not_make_it_a_machine(tmp_path: Path) -> None:
-    def told(folder: str, **more: str) -> str:
+    def get_zombie_text(folder: str, **more: str) -> str:
         (tmp_path / folder).mkdir()
         for name, text in {"etcd-m-1.log": RETURNED, "after.txt": listed(ONE, TWO, THREE), **more}.items():
             (tmp_path / folder / name).write_text(text)
-        facts = gather([tmp_path / folder], tmp_path / f"{folder}-read").findings
-        return next(one.text for one in facts if one.fault == "zombie-voters")
+        findings = gather([tmp_path / folder], tmp_path / f"{folder}-read").findings
+        return next(finding.text for finding in findings if finding.fault == "zombie-voters")
 
-    assert "are in no list of machines among these files" in told("alone")
-    own = "2026-05-02T03:00:10+0000 m-3 systemd[1]: Started etcd.service.\n"
-    assert "no list of machines" not in told("with", journal=own)
+    assert "are in no list of machines among these files" in get_zombie_text("alone")
+    machine_log = "2026-05-02T03:00:10+0000 m-3 systemd[1]: Started etcd.service.\n"
+    assert "no list of machines" not in get_zombie_text("with", journal=machine_log)
 
 
 def test_what_a_member_replays_at_its_start_was_not_before() -> None:
@@ -172,8 +172,8 @@ def test_what_a_member_replays_at_its_start_was_not_before() -> None:
 
 def replaced(removed: float, added: float) -> str:
     urls = ["https://192.0.2.2:2380"]
-    gone = line(removed, "removed member", removed_remote_peer_id=TWO, removed_remote_peer_urls=urls)
-    return gone + line(added, "added member", added_peer_id="4d61fe69d02b48a6", added_peer_peer_urls=urls)
+    removal = line(removed, "removed member", removed_remote_peer_id=TWO, removed_remote_peer_urls=urls)
+    return removal + line(added, "added member", added_peer_id="4d61fe69d02b48a6", added_peer_peer_urls=urls)
 
 
 AWAY = line(10, "peer became inactive (message send to peer failed)", peer_id=TWO)
@@ -194,7 +194,7 @@ def test_a_member_that_is_away_and_replaced_at_once_came_back_empty() -> None:
         AWAY + replaced(70, 200),
         line(5, "starting etcd server") + AWAY + replaced(12, 12.1),
     ],
-    ids=["it ran", "it was back", "people took their time", "replayed"],
+    ids=["never lost", "reconnected", "manual replacement", "replayed"],
 )
 def test_other_members_that_are_replaced_say_nothing_of_a_disk(log: str) -> None:
     assert not found(members.came_back_empty, {"etcd-master-1.log": log})
@@ -280,17 +280,19 @@ def test_etcd_that_lost_one_of_three_goes_on_and_may_lose_no_other() -> None:
 
 
 def test_a_peer_that_is_back_or_still_talks_is_not_lost() -> None:
-    back = line(4, "peer became active", peer_id=ONE)
-    assert not found(peers.unreached, {"etcd-master-2.log": GONE + back})
-    talks = line(0, "starting member", local_member_id=ONE) + line(9, f"{ONE} became leader at term 8")
-    assert not found(peers.unreached, {"etcd-master-2.log": GONE, "etcd-master-1.log": talks})
+    reconnected = line(4, "peer became active", peer_id=ONE)
+    assert not found(peers.unreached, {"etcd-master-2.log": GONE + reconnected})
+    peer_log = line(0, "starting member", local_member_id=ONE) + line(9, f"{ONE} became leader at term 8")
+    assert not found(peers.unreached, {"etcd-master-2.log": GONE, "etcd-master-1.log": peer_log})
 
 
 def test_a_loss_is_not_dated_by_an_earlier_one_of_whose_end_only_one_member_told() -> None:
-    again = line(50, "lost TCP streaming connection with remote peer", remote_peer_id=ONE)
-    told = GONE + line(4, "peer became active", peer_id=ONE) + again
-    silent = GONE + again
-    (finding,) = found(peers.unreached, {"etcd-master-2.log": told, "etcd-master-3.log": silent})
+    second_loss = line(50, "lost TCP streaming connection with remote peer", remote_peer_id=ONE)
+    with_recovery = GONE + line(4, "peer became active", peer_id=ONE) + second_loss
+    without_recovery = GONE + second_loss
+    (finding,) = found(
+        peers.unreached, {"etcd-master-2.log": with_recovery, "etcd-master-3.log": without_recovery}
+    )
     assert finding.proof[0] in ("etcd-master-2.log:3", "etcd-master-3.log:2")
 
 
@@ -336,7 +338,7 @@ def test_copies_that_differ_are_told_by_whose_alarm_it_is() -> None:
 
 
 def test_a_member_with_damaged_files_is_told_from_members_that_differ() -> None:
-    for text, what in (
+    for text, damage in (
         ("snap file is corrupt", "corrupt"),
         ("freepages: failed to get all reachable pages (page 7: multiple references)", "reachable pages"),
         ("failed to open WAL: wal: file not found", "wal: file not found"),
@@ -344,13 +346,12 @@ def test_a_member_with_damaged_files_is_told_from_members_that_differ() -> None:
         log = json.dumps({"level": "panic", "ts": "2026-05-02T03:04:05Z", "msg": text}) + "\n"
         (finding,) = found([storage.corrupt, storage.damaged], {"etcd-master-1.log": log})
         assert finding.component == "master-1"
-        assert mentions(finding, f"({what})")
+        assert mentions(finding, f"({damage})")
 
 
 def test_a_member_that_lost_its_log_is_told_from_one_with_damaged_files() -> None:
-    panic = (
-        "panic: tocommit(9) is out of range [lastIndex(0)]"  # etcd 2 and 3.0 do not ask whether it was lost
-    )
+    # etcd 2 and 3.0 omit the hint that the Raft log may have been lost.
+    panic = "panic: tocommit(9) is out of range [lastIndex(0)]"
     (finding,) = found([storage.corrupt, storage.damaged], {"etcd-master-1.log": f"{panic}\n"})
     assert finding.fault == "lost-log"
     assert mentions(finding, "entry 0", "entry 9")
@@ -380,8 +381,8 @@ def test_what_a_chain_says_of_its_own_database_is_not_about_etcd() -> None:
 
 def test_two_clusters_are_known_by_the_text_of_old_versions_too() -> None:
     log = f"2026-05-02 03:04:05.120301 E | rafthttp: request cluster ID mismatch (got {ONE} want {TWO})\n"
-    why = f"(cluster ID mismatch: peer[{THREE}]={ONE}, local={TWO})"
-    journal = f"May 02 03:04:06 m-2 etcd[7]: request sent was ignored {why}"
+    reason = f"(cluster ID mismatch: peer[{THREE}]={ONE}, local={TWO})"
+    journal = f"May 02 03:04:06 m-2 etcd[7]: request sent was ignored {reason}"
     for files in ({"etcd-m-1.log": log}, {"journal.txt": journal}):
         (finding,) = found(members.other_cluster, files)
         assert finding.fault == "second-cluster"
@@ -398,17 +399,17 @@ def test_a_controller_that_removes_members_is_named() -> None:
 
 
 def test_a_member_that_is_configured_for_another_membership_says_what_is_refused() -> None:
-    ends = line(1, "discovery failed", error=f"member {ONE} has already been bootstrapped")
-    (finding,) = found(faults("misjoined"), {"etcd-m-1.log": ends})
+    log = line(1, "discovery failed", error=f"member {ONE} has already been bootstrapped")
+    (finding,) = found(faults("misjoined"), {"etcd-m-1.log": log})
     assert (finding.component, finding.fault) == ("m-1", "misjoined")
     assert mentions(finding, "has already been bootstrapped")
 
 
 def test_requests_that_etcd_gave_up_tell_that_it_takes_no_writes() -> None:
-    gave_up = "$ kubectl delete pod geth-0\nError from server: etcdserver: request timed out\n"
-    (finding,) = found(faults("etcd-mute"), {"terminal.txt": gave_up * 2})
+    timeout = "$ kubectl delete pod geth-0\nError from server: etcdserver: request timed out\n"
+    (finding,) = found(faults("etcd-mute"), {"terminal.txt": timeout * 2})
     assert (finding.component, finding.fault) == ("etcd", "etcd-mute")
-    assert not found(faults("etcd-mute"), {"terminal.txt": gave_up})
+    assert not found(faults("etcd-mute"), {"terminal.txt": timeout})
 
 
 def test_clients_that_know_newer_versions_than_the_api_tell_of_a_restored_etcd() -> None:
@@ -430,8 +431,8 @@ def test_the_list_of_services_tells_of_a_learner_as_well() -> None:
 
 def test_a_member_that_may_not_leave_is_told_by_whoever_says_it() -> None:
     refused = "etcdserver: re-configuration failed due to not enough started members"
-    said = f"192.0.2.1: user: warning: [2026-05-02T03:04:05.25Z]: [talos] upgrade failed: {refused}\n"
-    (finding,) = found(faults("too-few-started"), {"dmesg.txt": said})
+    log = f"192.0.2.1: user: warning: [2026-05-02T03:04:05.25Z]: [talos] upgrade failed: {refused}\n"
+    (finding,) = found(faults("too-few-started"), {"dmesg.txt": log})
     assert (finding.fault, "not enough started members" in finding.text) == ("too-few-started", True)
 
 

@@ -1,4 +1,4 @@
-"""One machine goes by many names: evidence itself says which are one, whatever file says it."""
+"""Tests of resolving ids, addresses and hostnames from different files to one machine."""
 
 from __future__ import annotations
 
@@ -38,10 +38,10 @@ def test_what_is_asked_of_an_address_is_about_that_address_and_not_about_a_progr
 @pytest.mark.parametrize("host", ["vault-1.vault-internal", "vault-1.vault-internal.safe.svc.cluster.local"])
 def test_a_pod_is_called_by_its_name_however_others_reach_it(host: str) -> None:
     log = SENT + f'peer="{{Voter 7c1e0d52-0f3a-4b7d-9a41-2f7e6b8c9d10 {host}:8201}}" error=EOF\n'
-    seen = evidence({"vault-0.log": log})
-    assert [row.component for row in seen.rows] == ["vault-0"]
-    assert seen.name("7c1e0d52-0f3a-4b7d-9a41-2f7e6b8c9d10") == "vault-1"
-    assert seen.names.machines == {}  # a pod is no machine
+    parsed = evidence({"vault-0.log": log})
+    assert [row.component for row in parsed.rows] == ["vault-0"]
+    assert parsed.name("7c1e0d52-0f3a-4b7d-9a41-2f7e6b8c9d10") == "vault-1"
+    assert parsed.names.machines == {}  # a pod is not a machine
 
 
 def test_a_server_says_in_its_banner_whose_log_it_is() -> None:
@@ -54,9 +54,9 @@ def test_a_server_says_in_its_banner_whose_log_it_is() -> None:
 
 def test_the_lines_of_a_container_do_not_rename_the_machine_that_they_were_saved_on() -> None:
     log = '{"level":"info","ts":"2026-05-02T03:04:05Z","msg":"5be1f0c2a7d94c31 became leader at term 7"}'
-    seen = evidence({"syslog-worker-7.log": f"etcd-1  | {log}\n"})
-    assert seen.name("worker-7") == "worker-7"
-    assert seen.name("5be1f0c2a7d94c31") == "etcd-1"
+    parsed = evidence({"syslog-worker-7.log": f"etcd-1  | {log}\n"})
+    assert parsed.name("worker-7") == "worker-7"
+    assert parsed.name("5be1f0c2a7d94c31") == "etcd-1"
 
 
 def test_members_without_a_name_are_not_one_machine() -> None:
@@ -70,6 +70,6 @@ def test_members_without_a_name_are_not_one_machine() -> None:
 def test_a_file_with_a_wrong_name_makes_no_two_machines_one() -> None:
     south = LISTED.replace("5be", "6be").replace("north", "master-2").replace(".21", ".22")
     log = '192.0.2.22: {"level":"warn","ts":"2026-05-02T03:04:05Z","msg":"slow fdatasync","took":"2s"}\n'
-    seen = evidence({"members.txt": LISTED.replace("north", "master-1") + south, "etcd-master-1.log": log})
-    assert seen.name("192.0.2.22") == "master-2"
-    assert seen.name("192.0.2.21") == "master-1"
+    parsed = evidence({"members.txt": LISTED.replace("north", "master-1") + south, "etcd-master-1.log": log})
+    assert parsed.name("192.0.2.22") == "master-2"
+    assert parsed.name("192.0.2.21") == "master-1"

@@ -1,4 +1,4 @@
-"""Many lines that say the same become few rows; a few stay as they are."""
+"""Tests of folding many repeats of a log message into a few rows."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Names that nobody resolves, certificates that are refused, and services outside of the cluster that are away."""
+"""Tests of findings for DNS failures, rejected certificates and unreachable external services."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ def asks(second: int, pod: str) -> str:
 def test_one_name_that_is_gone_tells_of_its_pod_and_several_of_the_name_server() -> None:
     (several,) = found(outside.unresolved, {"vault-0.log": asks(1, "vault-1") + asks(2, "vault-2")})
     assert "cannot resolve vault-1.vault-internal and vault-2.vault-internal" in several.text
-    (one,) = found(outside.unresolved, {"vault-0.log": asks(1, "vault-1") + asks(2, "vault-1")})
-    assert (several.fault, one.fault) == ("", "name-gone")
+    (single,) = found(outside.unresolved, {"vault-0.log": asks(1, "vault-1") + asks(2, "vault-1")})
+    assert (several.fault, single.fault) == ("", "name-gone")
 
 
 @pytest.mark.parametrize(
@@ -53,11 +53,11 @@ def test_a_machine_without_a_network_is_told_from_a_service_that_is_away() -> No
     after = lost.replace("03:04:", "03:06:")
     (finding,) = found([faults("outside-away"), outside.unconnected], {"dmesg.txt": lost + after})
     assert (finding.fault, finding.component) == ("no-way-out", "192.0.2.7")
-    every = [faults("outside-away"), outside.unconnected, outside.unresolved]
-    assert not found(every, {"dmesg.txt": lost}), "so every boot begins"
-    assert not found(every, {"dmesg.txt": lost + lost.replace("03:04:", "05:04:")}), "and the next one"
-    other = talos(1, "time.SyncController", "failed looking up", error.format("[2001:db8::1]"))
-    assert not found(outside.unconnected, {"dmesg.txt": other + other.replace("03:04:", "03:06:")})
+    detectors = [faults("outside-away"), outside.unconnected, outside.unresolved]
+    assert not found(detectors, {"dmesg.txt": lost}), "normal during a boot"
+    assert not found(detectors, {"dmesg.txt": lost + lost.replace("03:04:", "05:04:")}), "two separate boots"
+    ipv6 = talos(1, "time.SyncController", "failed looking up", error.format("[2001:db8::1]"))
+    assert not found(outside.unconnected, {"dmesg.txt": ipv6 + ipv6.replace("03:04:", "03:06:")})
 
 
 def test_what_a_cluster_asks_of_itself_is_not_outside() -> None:
@@ -118,7 +118,7 @@ def test_a_name_server_that_asks_itself_is_no_name_that_is_gone(stamp: str) -> N
 @pytest.mark.parametrize(
     ("connected", "renewed", "named"),
     [("false", "03:09", ["worker-1"]), ("false", "02:59", []), ("true", "03:09", [])],
-    ids=["it lives", "it may have lost power", "all is well"],
+    ids=["running", "possibly powered off", "connected"],
 )
 def test_a_machine_that_omni_calls_disconnected_has_lost_its_tunnel_only_if_it_is_heard_of_later(
     connected: str, renewed: str, named: list[str]
@@ -139,5 +139,5 @@ spec:
         "metadata": {"name": "worker-1", "namespace": "kube-node-lease"},
         "spec": {"holderIdentity": "worker-1", "renewTime": f"2026-05-02T{renewed}:30.000000Z"},
     }
-    facts = found(outside.disconnected, {"machines.yaml": status, "leases.json": json.dumps(lease)})
-    assert [one.component for one in facts if one.fault == "omni-link"] == named
+    findings = found(outside.disconnected, {"machines.yaml": status, "leases.json": json.dumps(lease)})
+    assert [finding.component for finding in findings if finding.fault == "omni-link"] == named

@@ -1,4 +1,4 @@
-"""What a path lets through: up to which size, and in which direction."""
+"""Tests of the path MTU and one-way packet loss detectors."""
 
 from __future__ import annotations
 
@@ -49,8 +49,8 @@ def test_a_path_within_a_site_is_none_between_sites() -> None:
 
 
 def test_a_path_may_say_what_it_takes() -> None:
-    said = "From 10.0.0.1 icmp_seq=1 Frag needed and DF set (mtu = 1400)\n"
-    (path,) = found(paths.largest, {"paste.txt": ping(1000, True) + ping(1400, False, said)})
+    error = "From 10.0.0.1 icmp_seq=1 Frag needed and DF set (mtu = 1400)\n"
+    (path,) = found(paths.largest, {"paste.txt": ping(1000, True) + ping(1400, False, error)})
     assert mentions(path, "1028 bytes", "at least")
     assert mentions(path, "mtu 1400")
 
@@ -81,21 +81,23 @@ LISTED = "".join(
 
 
 def asked(every: float, answered: bool = True) -> str:
-    """Gives a capture in which one end asks for a handshake four times."""
-    answer = packet if answered else lambda *_: ""
-    return "".join(packet(every * n, ONE, TWO, 148) + answer(every * n + 0.1, TWO, ONE, 92) for n in range(4))
+    """Return tcpdump output with four WireGuard handshake requests."""
+    make_response = packet if answered else lambda *_: ""
+    return "".join(
+        packet(every * n, ONE, TWO, 148) + make_response(every * n + 0.1, TWO, ONE, 92) for n in range(4)
+    )
 
 
 def test_who_is_answered_and_asks_again_did_not_get_the_answer() -> None:
-    (way,) = found(paths.one_way, {"tcpdump-m-2.txt": asked(5), "members.txt": LISTED})
-    assert (way.kind, way.component) == ("one-way-path", "m-1--m-2")
-    assert mentions(way, "m-2 to m-1", "lost", "m-1 to m-2", "m-1 retries", "4 times")
+    (finding,) = found(paths.one_way, {"tcpdump-m-2.txt": asked(5), "members.txt": LISTED})
+    assert (finding.kind, finding.component) == ("one-way-path", "m-1--m-2")
+    assert mentions(finding, "m-2 to m-1", "lost", "m-1 to m-2", "m-1 retries", "4 times")
 
 
 def test_what_left_one_end_and_never_came_in_at_the_other_was_lost() -> None:
     files = {"tcpdump-m-2.txt": asked(5), "tcpdump-m-1.txt": asked(5, answered=False), "members.txt": LISTED}
-    (way,) = found(paths.one_way, files)
-    assert way.text.startswith("packets from m-2 to m-1 are lost")
+    (finding,) = found(paths.one_way, files)
+    assert finding.text.startswith("packets from m-2 to m-1 are lost")
 
 
 def test_new_keys_now_and_then_are_no_loss() -> None:
@@ -103,9 +105,11 @@ def test_new_keys_now_and_then_are_no_loss() -> None:
 
 
 @pytest.mark.parametrize(
-    ("file", "told"),
+    ("file", "expected"),
     [("m-1", "which direction"), ("m-2", "arrive at m-2")],
 )
-def test_silence_alone_has_no_direction(file: str, told: str) -> None:
-    (silent,) = found(paths.one_way, {f"tcpdump-{file}.txt": asked(5, answered=False), "members.txt": LISTED})
-    assert silent.kind == "timeout" and mentions(silent, "m-2", "m-1", "4 times", told)
+def test_unanswered_requests_are_a_timeout(file: str, expected: str) -> None:
+    (finding,) = found(
+        paths.one_way, {f"tcpdump-{file}.txt": asked(5, answered=False), "members.txt": LISTED}
+    )
+    assert finding.kind == "timeout" and mentions(finding, "m-2", "m-1", "4 times", expected)

@@ -19,8 +19,11 @@ def row(hour: int, actor: str, kind: str, **keys: object) -> Row:
 
 
 def hours(rule: Rule, *rows: Row) -> list[tuple[int, int | None]]:
-    found = rule(Evidence(rows, NOTHING_DRAWN))
-    return [(round(one.start[0] / HOUR), one.end and round(one.end[0] / HOUR)) for one in found]
+    """Return the start and end hour of each finding."""
+    findings = rule(Evidence(rows, NOTHING_DRAWN))
+    return [
+        (round(finding.start[0] / HOUR), finding.end and round(finding.end[0] / HOUR)) for finding in findings
+    ]
 
 
 def test_two_kubespan_outages() -> None:

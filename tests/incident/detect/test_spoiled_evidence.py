@@ -1,4 +1,4 @@
-"""No file is too spoiled for the rules: they find less in it, and end."""
+"""Fuzz test: the detectors finish without raising on corrupted log lines."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What members, servers and machines say may be spoiled in every way: the rules find less in it, and end."""
+"""Fuzz test: the detectors finish without raising on etcd, Vault and Talos records with wrong field types."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ JUNK = st.sampled_from((None, True, 7, -1.5, "", "x", [], [None], {}, {"": [1]},
 
 @st.composite
 def spoiled(draw: st.DrawFn) -> dict[str, Any]:
-    """Gives an object in which some values are of another type."""
+    """Draw a record with up to two values replaced by junk."""
     item = dict(draw(st.sampled_from(ITEMS)))
     for key in draw(st.lists(st.sampled_from(sorted(item)), max_size=2)):
         item[key] = draw(JUNK)

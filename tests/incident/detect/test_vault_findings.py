@@ -1,4 +1,4 @@
-"""What Vault's logs make together; beside each fact stands what looks like it and is another."""
+"""Tests of the Vault detectors, including similar logs that must not match."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ PEER = "7c1e0d52-0f3a-4b7d-9a41-2f7e6b8c9d10"
 
 
 def line(second: float, text: str, level: str = "INFO") -> str:
-    stamp = f"2026-05-02T03:{int(second) // 60:02}:{second % 60:06.3f}Z"
-    return f"{stamp} [{level}]{' ' * (6 - len(level))}{text}\n"
+    timestamp = f"2026-05-02T03:{int(second) // 60:02}:{second % 60:06.3f}Z"
+    return f"{timestamp} [{level}]{' ' * (6 - len(level))}{text}\n"
 
 
 def about(server: str = "vault-2") -> str:
@@ -41,11 +41,13 @@ def test_a_follower_that_comes_back_and_deposes_the_leader_is_named_and_the_lead
 
 
 def test_a_follower_that_was_cut_off_asked_in_vain_before_it_deposed_the_leader() -> None:
-    alone = line(
+    early_campaign = line(
         5,
         "storage.raft: heartbeat timeout reached, starting election: last-leader-addr=vault-0 last-leader-id=x",
     )
-    (finding,) = found(terms.disruptive_rejoin, {"vault-0.log": DEPOSED, "vault-2.log": alone + ACTIVE})
+    (finding,) = found(
+        terms.disruptive_rejoin, {"vault-0.log": DEPOSED, "vault-2.log": early_campaign + ACTIVE}
+    )
     assert mentions(finding, "vault-2", "unreachable", "election")
 
 
@@ -54,8 +56,8 @@ def test_a_follower_that_was_there_all_the_time_had_its_reasons() -> None:
 
 
 def test_a_leader_that_lost_its_majority_was_not_deposed_without_need() -> None:
-    alone = line(38, "storage.raft: failed to contact quorum of nodes, stepping down", "WARN")
-    files = {"vault-0.log": SILENT + alone + DEPOSED, "vault-2.log": RETURNED + ASKED + ACTIVE}
+    quorum_lost = line(38, "storage.raft: failed to contact quorum of nodes, stepping down", "WARN")
+    files = {"vault-0.log": SILENT + quorum_lost + DEPOSED, "vault-2.log": RETURNED + ASKED + ACTIVE}
     assert not found(terms.disruptive_rejoin, files)
     (change,) = found(terms.changes, files)
     assert change.state is State.NO_QUORUM
@@ -170,7 +172,7 @@ SEALED = line(5, "core: vault is sealed")
 
 
 def test_a_server_stays_sealed_until_it_is_seen_to_be_opened() -> None:
-    assert [one.component for one in found(seals.sealed, {"vault-1.log": SEALED})] == ["vault-1"]
+    assert [finding.component for finding in found(seals.sealed, {"vault-1.log": SEALED})] == ["vault-1"]
     assert not found(seals.sealed, {"vault-1.log": SEALED + RETURNED})
 
 
@@ -200,9 +202,9 @@ def test_a_full_disk_of_the_data_is_no_audit_device() -> None:
 
 
 def test_a_server_that_gets_no_key_cannot_be_opened_with_shares() -> None:
-    why = "fetching stored unseal keys failed: error decrypting data encryption key: AccessDeniedException"
+    error = "fetching stored unseal keys failed: error decrypting data encryption key: AccessDeniedException"
     (finding,) = found(
-        faults("keeper-away"), {"vault-0.log": line(1, f'failed to unseal core: error="{why}"', "WARN")}
+        faults("keeper-away"), {"vault-0.log": line(1, f'failed to unseal core: error="{error}"', "WARN")}
     )
     assert (finding.component, finding.fault) == ("vault-0", "keeper-away")
     assert not found(faults("keeper-away"), {"vault-0.log": line(1, "core: vault is sealed", "WARN")})
@@ -211,10 +213,14 @@ def test_a_server_that_gets_no_key_cannot_be_opened_with_shares() -> None:
 def test_a_server_without_data_is_no_sealed_one_and_one_that_joins_is_neither() -> None:
     empty = line(1, "core: security barrier not initialized")
     assert found([seals.empty, seals.sealed], {"vault-0.log": empty})[0].fault == "uninitialized"
-    joins = line(2, "core: attempting to join possible raft leader node: leader_addr=https://vault-1:8200")
-    assert not found([seals.empty, seals.sealed], {"vault-0.log": empty + joins})
-    gets = line(1, "storage.raft.snapshot: creating new snapshot: path=/vault/data/raft/snapshots/1-7.tmp")
-    assert not found([seals.empty, seals.sealed], {"vault-0.log": gets + empty})
+    join_attempt = line(
+        2, "core: attempting to join possible raft leader node: leader_addr=https://vault-1:8200"
+    )
+    assert not found([seals.empty, seals.sealed], {"vault-0.log": empty + join_attempt})
+    snapshot = line(
+        1, "storage.raft.snapshot: creating new snapshot: path=/vault/data/raft/snapshots/1-7.tmp"
+    )
+    assert not found([seals.empty, seals.sealed], {"vault-0.log": snapshot + empty})
 
 
 def votes(second: int, server: str, error: str = "dial tcp 192.0.2.7:8201: i/o timeout") -> str:
@@ -226,37 +232,40 @@ def test_several_servers_out_of_reach_tell_of_the_way_and_one_may_just_restart()
     (finding,) = found(peers.unreached, {"vault-0.log": votes(1, "vault-1") + votes(2, "vault-2")})
     assert mentions(finding, "vault-0", "vault-1", "vault-2", "twice")
     assert not found(peers.unreached, {"vault-0.log": votes(1, "vault-1")})
-    (away,) = found(peers.unreached, {"vault-0.log": votes(1, "vault-1") + votes(2, "vault-1")})
-    assert (away.component, away.fault) == ("vault-1", "vault-peer")
+    (lost_peer,) = found(peers.unreached, {"vault-0.log": votes(1, "vault-1") + votes(2, "vault-1")})
+    assert (lost_peer.component, lost_peer.fault) == ("vault-1", "vault-peer")
 
 
 def test_elections_that_nobody_wins_leave_vault_without_a_leader() -> None:
-    asks = "".join(
+    campaigns = "".join(
         line(at, "storage.raft: Election timeout reached, restarting election", "WARN") for at in (1, 9, 17)
     )
-    (finding,) = found(peers.in_vain, {"vault-0.log": asks})
+    (finding,) = found(peers.in_vain, {"vault-0.log": campaigns})
     assert (finding.kind, finding.state) == ("no-leader", State.NO_LEADER)
-    assert not found(peers.in_vain, {"vault-0.log": asks + ACTIVE})
+    assert not found(peers.in_vain, {"vault-0.log": campaigns + ACTIVE})
 
 
 def test_a_server_at_the_loopback_is_found_by_nobody_but_alone_it_is_right() -> None:
-    asked = "2026-05-02T03:00:0{0}.000Z [DEBUG] storage.raft: asking for pre-vote: term=5 from=s{0} address={1}:8201\n"
-    lost = asked.format(1, "127.0.0.1")
-    well = asked.format(2, "192.0.2.2")
-    (finding,) = found(peers.misaddressed, {"vault.log": lost + well})
+    pre_vote = (
+        "2026-05-02T03:00:0{0}.000Z [DEBUG] storage.raft: "
+        "asking for pre-vote: term=5 from=s{0} address={1}:8201\n"
+    )
+    loopback = pre_vote.format(1, "127.0.0.1")
+    routable = pre_vote.format(2, "192.0.2.2")
+    (finding,) = found(peers.misaddressed, {"vault.log": loopback + routable})
     assert (finding.component, finding.fault) == ("s1", "vault-loopback")
-    assert not found(peers.misaddressed, {"vault.log": lost})
+    assert not found(peers.misaddressed, {"vault.log": loopback})
 
 
 def test_keys_that_do_not_fit_the_data_are_no_keeper_that_is_away() -> None:
-    why = "failed to decrypt encrypted stored keys: cipher: message authentication failed"
-    logged = line(1, f'core: failed to unseal: error="{why}"', "ERROR")
+    error = "failed to decrypt encrypted stored keys: cipher: message authentication failed"
+    logged = line(1, f'core: failed to unseal: error="{error}"', "ERROR")
     printed = (
         "Error unsealing: Error making API request.\n\nURL: PUT http://192.0.2.1:8200/v1/sys/unseal\n"
-        f"Code: 500. Errors:\n\n* {why}\n"
+        f"Code: 500. Errors:\n\n* {error}\n"
     )
-    for saved in ({"vault-0.log": logged}, {"notes.txt": printed}):
-        (finding,) = found([faults("other-keys"), faults("keeper-away")], saved)
+    for files in ({"vault-0.log": logged}, {"notes.txt": printed}):
+        (finding,) = found([faults("other-keys"), faults("keeper-away")], files)
         assert finding.fault == "other-keys"
 
 
@@ -268,14 +277,14 @@ def test_a_server_that_does_not_get_to_join_did_not_lose_its_data() -> None:
 
 
 def test_a_server_that_was_not_heard_for_hours_is_away_however_it_refuses() -> None:
-    silent = line(1, f"storage.raft: failed to contact: server-id={PEER} time=11h50m59s", "WARN")
-    (finding,) = found(peers.unreached, {"vault-0.log": silent})
+    no_contact = line(1, f"storage.raft: failed to contact: server-id={PEER} time=11h50m59s", "WARN")
+    (finding,) = found(peers.unreached, {"vault-0.log": no_contact})
     assert finding.fault == "vault-peer"
-    assert not found(peers.unreached, {"vault-0.log": silent.replace("11h50m59s", "2.5s")})
+    assert not found(peers.unreached, {"vault-0.log": no_contact.replace("11h50m59s", "2.5s")})
 
 
 def refusing(server: str, *seconds: float) -> str:
-    """As HashiCorp Vault 2.0.1 writes it: appends name the server, heartbeats its address alone."""
+    """Return errors in the format of Vault 2.0.1: appends name the server, heartbeats only its address."""
     address = f"10.244.{server[-1]}.7:8201"
     error = f'error="dial tcp {address}: connect: connection refused"'
     return "".join(
@@ -302,18 +311,18 @@ def test_a_leader_that_was_killed_is_known_by_who_missed_it() -> None:
     files = {"vault-1.log": MISSED + WON + ACTIVE + refusing("vault-0", 47, 60)}
     (change,) = found(terms.changes, files)
     assert mentions(change, "vault-1", "vault-0", "4 s", "heartbeat timeout")
-    (gone,) = found(peers.ended, files)
-    assert (gone.component, gone.fault) == ("vault-0", "vault-ended")
+    (stopped,) = found(peers.ended, files)
+    assert (stopped.component, stopped.fault) == ("vault-0", "vault-ended")
 
 
 def test_two_servers_that_refuse_are_one_fault() -> None:
-    (gone,) = found(peers.ended, {"vault-0.log": refusing("vault-1", 5, 20) + refusing("vault-2", 6, 21)})
-    assert (gone.fault, "vault-1 and vault-2" in gone.text) == ("vaults-ended", True)
+    (stopped,) = found(peers.ended, {"vault-0.log": refusing("vault-1", 5, 20) + refusing("vault-2", 6, 21)})
+    assert (stopped.fault, "vault-1 and vault-2" in stopped.text) == ("vaults-ended", True)
 
 
 def test_a_server_that_restarts_or_says_that_it_is_sealed_has_not_ended() -> None:
-    away = refusing("vault-1", 5, 20)
-    back = line(30, 'storage.raft: pipelining replication: peer="{Voter vault-1 10.244.1.7:8201}"')
+    refused = refusing("vault-1", 5, 20)
+    resumed = line(30, 'storage.raft: pipelining replication: peer="{Voter vault-1 10.244.1.7:8201}"')
     assert not found(peers.ended, {"vault-0.log": refusing("vault-1", 5, 8)})
-    assert not found(peers.ended, {"vault-0.log": away + back})
-    assert not found(peers.ended, {"vault-0.log": away, "vault-1.log": line(4, "core: marked as sealed")})
+    assert not found(peers.ended, {"vault-0.log": refused + resumed})
+    assert not found(peers.ended, {"vault-0.log": refused, "vault-1.log": line(4, "core: marked as sealed")})

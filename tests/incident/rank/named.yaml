@@ -1,4 +1,4 @@
-# Files that name a fault: one example for each that neither a watch nor an injected log names (test_named.py).
+# Example logs for each fault that no recording or injected log covers; used by test_fault_detectability.py.
 certificate:
   etcd-master-1.log: |
     2026-05-02 03:04:05.250001 I | embed: rejected connection from "192.0.2.9:4" (error "x509: certificate has expired or is not yet valid", ServerName "")

@@ -1,4 +1,4 @@
-"""Advice for parts that run and are not well: dead voters, several states at once, whom to wake, a short look."""
+"""Tests of advice for impaired components: dead voters, combined states, paging and live probing."""
 
 from __future__ import annotations
 
@@ -18,25 +18,31 @@ OWN = [IDS[name] for name in MASTERS]
 
 
 def woken(told: Condition, cluster: Topology) -> dict[str, bool]:
-    return {one.who: one.at_once for one in to_wake(told, cluster, advised(told, cluster)[1])}
+    """Return the people to page, and whether each is needed immediately."""
+    return {
+        responder.who: responder.at_once for responder in to_wake(told, cluster, advised(told, cluster)[1])
+    }
 
 
 def test_each_dead_voter_of_a_watch_counts_until_it_is_removed(cluster: Topology) -> None:
-    def lists(time: float) -> dict[str, list[str]]:
+    def list_voters(time: float) -> dict[str, list[str]]:
         return {"voters": [*OWN, "a1", "a2", "a3"][: 6 if time < 50 else 5]}
 
-    told = watched(observed(situation({("etcd", "master-1"): lists}), cluster), cluster)
-    assert told.every == (("etcd", DEAD), ("etcd", DEAD))
-    parts, (etcd, _) = advised(told, cluster)
-    assert len(parts) == 1 and etcd.verdict.startswith("etcd has 3 of 5 voters and needs 3")
+    condition = watched(observed(situation({("etcd", "master-1"): list_voters}), cluster), cluster)
+    assert condition.every == (("etcd", DEAD), ("etcd", DEAD))
+    component_advice, (etcd, _) = advised(condition, cluster)
+    assert len(component_advice) == 1 and etcd.verdict.startswith("etcd has 3 of 5 voters and needs 3")
 
 
 def listing(*strangers: str) -> str:
-    own = [f"{n}e1f0c5b7a2d4c31, started, master-{n}, https://10.20.{n}.11:2380, , false" for n in (1, 2, 3)]
-    more = [
-        f"a{n}0d73e15cb842f6, {one}, https://10.20.9.{n}:2380, , false" for n, one in enumerate(strangers, 1)
+    regular = [
+        f"{n}e1f0c5b7a2d4c31, started, master-{n}, https://10.20.{n}.11:2380, , false" for n in (1, 2, 3)
     ]
-    return "\n".join([*own, *more]) + "\n"
+    extra = [
+        f"a{n}0d73e15cb842f6, {member}, https://10.20.9.{n}:2380, , false"
+        for n, member in enumerate(strangers, 1)
+    ]
+    return "\n".join([*regular, *extra]) + "\n"
 
 
 @pytest.mark.parametrize(
@@ -58,14 +64,14 @@ def test_dead_voters_are_learnt_from_files(
 
 def test_a_learner_does_not_hide_the_sealed_pod_of_its_machine(cluster: Topology) -> None:
     changes = {("etcd", "master-2"): {"learner": True}, ("vault", "master-2"): {"sealed": True}}
-    told = watched(observed(situation(changes), cluster), cluster)
-    assert [one.now.margin for one in advised(told, cluster)[1]] == [0, 0]
+    condition = watched(observed(situation(changes), cluster), cluster)
+    assert [advice.now.margin for advice in advised(condition, cluster)[1]] == [0, 0]
 
 
 def test_who_tells_how_many_voters_are_dead_is_believed() -> None:
-    told = Condition.of((), [("etcd", DEAD)])
-    read = Condition.of((), [("etcd", "nospace"), *[("etcd", DEAD)] * 2])
-    assert told.joined(read).every == (("etcd", DEAD), ("etcd", "nospace"))
+    stated = Condition.of((), [("etcd", DEAD)])
+    inferred = Condition.of((), [("etcd", "nospace"), *[("etcd", DEAD)] * 2])
+    assert stated.joined(inferred).every == (("etcd", DEAD), ("etcd", "nospace"))
 
 
 def test_a_full_etcd_is_not_said_to_serve(cluster: Topology) -> None:
@@ -76,21 +82,21 @@ def test_a_full_etcd_is_not_said_to_serve(cluster: Topology) -> None:
 
 def test_a_machine_whose_disk_is_gone_is_not_brought_back_with_it(cluster: Topology) -> None:
     _, groups = advised(Condition(("master-2",), {"master-2": "diskless"}), cluster)
-    assert [[action.kind for action in one.actions] for one in groups] == [["replace"], ["replace"]]
+    assert [[action.kind for action in advice.actions] for advice in groups] == [["replace"], ["replace"]]
 
 
 def test_a_rebuild_is_offered_only_where_no_cure_of_a_state_gives_a_quorum(cluster: Topology) -> None:
-    """With two empty disks of three it said to remove the old members, which takes a quorum, and nothing else."""
-    gone = Condition((), dict.fromkeys(MASTERS[:2], "diskless"))
-    parts, (etcd, _) = advised(gone, cluster)
-    assert [action.kind for action in etcd.actions] == ["rebuild"] and DATA_OWNER in woken(gone, cluster)
-    assert all(one["do"].startswith("only when etcd has a quorum again") for one in parts)
+    """With two of three disks wiped, removing the old members is impossible because it needs quorum."""
+    diskless = Condition((), dict.fromkeys(MASTERS[:2], "diskless"))
+    component_advice, (etcd, _) = advised(diskless, cluster)
+    assert [action.kind for action in etcd.actions] == ["rebuild"] and DATA_OWNER in woken(diskless, cluster)
+    assert all(advice["do"].startswith("only when etcd has a quorum again") for advice in component_advice)
     _, (_, vault) = advised(Condition((), dict.fromkeys(MASTERS[:2], "sealed")), cluster)
     assert not vault.now.serving and not vault.actions
 
 
 @pytest.mark.parametrize(
-    ("told", "people"),
+    ("condition", "people"),
     [
         (Condition(), {}),
         (Condition((), {"master-2": "sealed"}), {KEY_HOLDERS: True}),
@@ -100,43 +106,52 @@ def test_a_rebuild_is_offered_only_where_no_cure_of_a_state_gives_a_quorum(clust
         (Condition(("master-2",)), {"the cloud account owner for us-east-1": True, KEY_HOLDERS: True}),
     ],
 )
-def test_those_are_woken_who_can_mend_it(cluster: Topology, told: Condition, people: dict[str, bool]) -> None:
-    assert woken(told, cluster) == people
+def test_condition_determines_responders(
+    cluster: Topology, condition: Condition, people: dict[str, bool]
+) -> None:
+    assert woken(condition, cluster) == people
 
 
 def test_a_look_knows_who_was_removed_before_it_began(cluster: Topology) -> None:
-    def member(name: str, voters: list[str]) -> list:
-        said = {"member_id": IDS[name], "leader": OWN[0], "term": 2, "voters": voters}
-        return asked("etcd", name, 6.0, lambda time: ("answered", {**said, "index": int(9 * time)}, 0.01))
+    def probe_member(name: str, voters: list[str]) -> list:
+        status = {"member_id": IDS[name], "leader": OWN[0], "term": 2, "voters": voters}
+        return asked("etcd", name, 6.0, lambda time: ("answered", {**status, "index": int(9 * time)}, 0.01))
 
-    def states(voters: list[str]) -> dict[str, str]:
-        ended = asked("etcd", "master-3", 6.0, lambda _: REFUSES)
-        samples = written(member("master-1", voters), member("master-2", voters), ended, end=6.0)
+    def infer_states(voters: list[str]) -> dict[str, str]:
+        refusing = asked("etcd", "master-3", 6.0, lambda _: REFUSES)
+        samples = written(
+            probe_member("master-1", voters), probe_member("master-2", voters), refusing, end=6.0
+        )
         return dict(looked(samples, cluster)[0].states)
 
-    assert states(OWN[:2]) == {"master-3": "removed"}
-    assert states(OWN).get("master-3") != "removed"
+    assert infer_states(OWN[:2]) == {"master-3": "removed"}
+    assert infer_states(OWN).get("master-3") != "removed"
 
 
 def test_a_look_that_hears_nobody_doubts_itself(cluster: Topology) -> None:
-    silence = written(*(asked("machine", name, 6.0, lambda _: SILENT) for name in MACHINES), end=6.0)
-    _, doubts = looked(silence, cluster)
-    assert doubts[0].startswith("no machine responded") and doubts[-1].startswith("vault ")
+    samples = written(*(asked("machine", name, 6.0, lambda _: SILENT) for name in MACHINES), end=6.0)
+    _, caveats = looked(samples, cluster)
+    assert caveats[0].startswith("no machine responded") and caveats[-1].startswith("vault ")
 
 
 def test_a_look_goes_on_while_a_machine_has_not_answered(cluster: Topology) -> None:
-    """On a busy host no first answer came within six seconds, and a cluster that was well was said to be down."""
+    """On a busy host, the first response of a healthy cluster can take more than 6 s."""
 
-    def ends(after: float, first_answer: float) -> bool:
+    def is_complete(after: float, first_answer: float) -> bool:
         runs = (
             asked("machine", name, after, lambda t: UP if t > first_answer else SILENT) for name in MACHINES
         )
         return enough(cluster, 6.0, observed(written(*runs, end=after), cluster))
 
-    assert [ends(3.0, 0.0), ends(7.0, 0.0), ends(7.0, 9.0), ends(14.0, 9.0)] == [False, True, False, True]
+    assert [is_complete(3.0, 0.0), is_complete(7.0, 0.0), is_complete(7.0, 9.0), is_complete(14.0, 9.0)] == [
+        False,
+        True,
+        False,
+        True,
+    ]
 
 
 def test_who_is_woken_is_told_for_which_parts(cluster: Topology) -> None:
-    told = Condition(("worker-1",), {"master-2": "sealed"})
-    woken = to_wake(told, cluster, advised(told, cluster)[1])
-    assert [one.components for one in woken] == [("worker-1",), ("master-2",)]
+    condition = Condition(("worker-1",), {"master-2": "sealed"})
+    responders = to_wake(condition, cluster, advised(condition, cluster)[1])
+    assert [responder.components for responder in responders] == [("worker-1",), ("master-2",)]

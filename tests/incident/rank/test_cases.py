@@ -1,4 +1,4 @@
-"""An incident that is kept is a scenario, and a case that later answers are held against."""
+"""Tests of saving an incident as a regression case and a scenario, and of rechecking it."""
 
 from __future__ import annotations
 
@@ -20,34 +20,36 @@ LOST = Truth("machine-lost", ("master-1",))
 
 
 def test_a_scenario_that_is_written_is_read_as_it_was(cluster: Topology) -> None:
-    files = [one for one in data_file("published").glob("*.yaml") if one.name != "history.yaml"]
-    scenarios = [load_scenario(one, cluster) for one in files]
-    scenarios += [one.scenario(12.5, 30.25, 90.0, {"etcd": "master-2"}) for one in candidates(cluster)]
-    for one in scenarios:
-        assert parse_scenario(dump_scenario(one), cluster) == one
+    files = [path for path in data_file("published").glob("*.yaml") if path.name != "history.yaml"]
+    scenarios = [load_scenario(path, cluster) for path in files]
+    scenarios += [
+        candidate.scenario(12.5, 30.25, 90.0, {"etcd": "master-2"}) for candidate in candidates(cluster)
+    ]
+    for scenario in scenarios:
+        assert parse_scenario(dump_scenario(scenario), cluster) == scenario
 
 
 def test_a_watch_is_kept_with_its_scenario_and_ranks_as_it_did(tmp_path: Path, cluster: Topology) -> None:
     folder = tmp_path / "night"
     of_watch(raw_folder(folder), cluster)
 
-    judged, scenario = keep(folder, [LOST])
+    result, scenario = keep(folder, [LOST])
 
-    assert judged.rank == 1 and scenario is not None
+    assert result.rank == 1 and scenario is not None
     (fault,) = load_scenario(scenario, cluster).faults
     assert (fault.kind, fault.targets, fault.at) == ("fail", ("master-1",), pytest.approx(10.0, abs=1.0))
     assert cases_in([tmp_path]) == [folder]
-    assert recheck(folder) == ((LOST,), judged, judged)
+    assert recheck(folder) == ((LOST,), result, result)
 
 
 def test_a_cause_that_ranks_lower_than_it_did_is_told_until_that_is_accepted(tmp_path: Path) -> None:
-    saved = tmp_path / "etcd.log"
+    log = tmp_path / "etcd.log"
     folder = tmp_path / "night"
-    saved.write_text('{"level":"warn","ts":"2026-05-02T03:04:05Z","msg":"alarm raised","alarm":"NOSPACE"}\n')
-    gather([saved], folder)
+    log.write_text('{"level":"warn","ts":"2026-05-02T03:04:05Z","msg":"alarm raised","alarm":"NOSPACE"}\n')
+    gather([log], folder)
     assert keep(folder, [Truth("nospace")])[0].rank == 1
-    noted = json.loads((folder / CASE).read_text())
-    (folder / CASE).write_text(json.dumps(noted | {"causes": ["slow-disk"]}))
+    case = json.loads((folder / CASE).read_text())
+    (folder / CASE).write_text(json.dumps(case | {"causes": ["slow-disk"]}))
 
     _, old, new = recheck(folder, accept=True)
 

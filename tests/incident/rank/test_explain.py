@@ -1,4 +1,4 @@
-"""Causes are found by simulation: on simulated incidents of known cause, with seeds that `explain` never uses."""
+"""Tests of ranking by simulation, on incidents generated with seeds that `explain` does not use."""
 
 from __future__ import annotations
 
@@ -41,17 +41,19 @@ def explanation(cluster, night):
 
 
 def by_name(cluster, *names):
-    known = {c.name: c for c in candidates(cluster)}
-    return [known[name] for name in names]
+    candidate_by_name = {candidate.name: candidate for candidate in candidates(cluster)}
+    return [candidate_by_name[name] for name in names]
 
 
 def test_the_reference_cluster_has_well_over_ten_candidates_with_sources(cluster):
-    known = candidates(cluster)
-    assert len(known) > 30
-    assert len({c.name for c in known}) == len(known)
-    assert all(c.rate > 0 and c.source for c in known if c.fault is not None)
-    kinds = {c.fault.kind for c in known if c.fault is not None}
-    assert KINDS.keys() - kinds == {"block-audit", "refuse-pods", "rewind"}  # what a watch does not see
+    all_candidates = candidates(cluster)
+    assert len(all_candidates) > 30
+    assert len({candidate.name for candidate in all_candidates}) == len(all_candidates)
+    assert all(
+        candidate.rate > 0 and candidate.source for candidate in all_candidates if candidate.fault is not None
+    )
+    kinds = {candidate.fault.kind for candidate in all_candidates if candidate.fault is not None}
+    assert KINDS.keys() - kinds == {"block-audit", "refuse-pods", "rewind"}  # invisible to probes
 
 
 def test_the_machine_that_died_is_named_with_the_time_of_its_death(explanation):
@@ -70,37 +72,48 @@ def test_the_zone_of_one_machine_cannot_be_told_from_the_machine_and_this_is_sai
 
 def test_a_restart_that_would_be_over_is_told_from_a_loss(explanation):
     assert "master-1 restarted" not in explanation.cannot_tell
-    restarted = next(c for c in explanation.causes if "master-1 restarted" in (c.name, *c.alike))
+    restarted = next(
+        candidate
+        for candidate in explanation.causes
+        if "master-1 restarted" in (candidate.name, *candidate.alike)
+    )
     assert any("master-1 unreachable" in text for text in restarted.why.misses)
 
 
 def test_the_reasons_name_what_was_seen(explanation):
-    why = explanation.best.why
-    assert any(text.startswith("master-1 unreachable") for text in why.explains)
-    assert any(text.startswith("vault no-leader") for text in why.explains)
-    assert not why.misses
+    reasons = explanation.best.why
+    assert any(text.startswith("master-1 unreachable") for text in reasons.explains)
+    assert any(text.startswith("vault no-leader") for text in reasons.explains)
+    assert not reasons.misses
 
 
 def test_probabilities_add_up_to_one(explanation):
-    assert sum(c.probability for c in explanation.causes) + explanation.none_of_these == pytest.approx(1.0)
-    named = [name for c in explanation.causes if not c.parts for name in (c.name, *c.alike)]
+    assert sum(
+        candidate.probability for candidate in explanation.causes
+    ) + explanation.none_of_these == pytest.approx(1.0)
+    named = [
+        name
+        for candidate in explanation.causes
+        if not candidate.parts
+        for name in (candidate.name, *candidate.alike)
+    ]
     named += [name for name, _ in explanation.discarded]
     assert len(named) == len(set(named)) == explanation.candidates
 
 
 @pytest.mark.long
 def test_the_same_seed_gives_the_same_explanation(cluster, night, explanation):
-    again = explain(cluster, night, parameters=Parameters.embedded())
-    assert again.to_dict() | {"seconds": 0} == explanation.to_dict() | {"seconds": 0}
+    repeated = explain(cluster, night, parameters=Parameters.embedded())
+    assert repeated.to_dict() | {"seconds": 0} == explanation.to_dict() | {"seconds": 0}
 
 
 def test_a_quiet_watch_needs_no_cause(cluster):
     quiet = Timeline(
         "observed", 60.0, (Interval("etcd", State.UP, 0, 60.0), Interval("master-1", State.UP, 0, 60.0))
     )
-    found = explain(cluster, quiet)
-    assert found.best.name == NOTHING.name
-    assert found.first_deviation is None
+    result = explain(cluster, quiet)
+    assert result.best.name == NOTHING.name
+    assert result.first_deviation is None
 
 
 @pytest.mark.parametrize(
@@ -114,29 +127,29 @@ def test_a_quiet_watch_needs_no_cause(cluster):
 )
 def test_simulated_incidents_are_traced_to_their_cause(cluster, memory, truth, also):
     (cause,) = by_name(cluster, truth)
-    seen = incident_of(cluster, cause, seed=3)
-    best = explain(cluster, seen, memory=memory).best
+    timeline = incident_of(cluster, cause, seed=3)
+    best = explain(cluster, timeline, memory=memory).best
     assert {truth, *also} & {best.name, *best.alike}
 
 
 def test_unanswered_questions_alone_are_no_fault(cluster):
-    """Three quiet watches in which 1 % of the questions go unanswered."""
+    """Three healthy recordings in which 1 % of the probes time out."""
     for seed in range(100, 103):
-        found = explain(cluster, incident_of(cluster, [], seed))
-        assert found.known and found.best.fault is None
+        result = explain(cluster, incident_of(cluster, [], seed))
+        assert result.known and result.best.fault is None
 
 
 def test_two_questions_missed_in_a_row_are_a_fault_only_to_an_observer_that_misses_no_others(cluster):
-    def lane(name, *silences):
+    def make_intervals(name, *silences):
         times = [0.0, *(time for span in silences for time in span), 90.0]
         states = cycle((State.UP, State.UNREACHABLE))
         return [Interval(name, next(states), start, end) for start, end in pairwise(times)]
 
-    twice = lane("master-1", (40.0, 44.0))
-    single = lane("tron", (10.0, 12.0), (25.0, 27.0), (70.0, 72.0))
-    for others, kept in (([], True), (single, False)):
-        seen = without_stalls(Timeline("observed", 90.0, (*twice, *others)), cluster)
-        assert (seen.state_at("master-1", 42.0) is State.UNREACHABLE) is kept
+    twice = make_intervals("master-1", (40.0, 44.0))
+    single = make_intervals("tron", (10.0, 12.0), (25.0, 27.0), (70.0, 72.0))
+    for others, is_retained in (([], True), (single, False)):
+        timeline = without_stalls(Timeline("observed", 90.0, (*twice, *others)), cluster)
+        assert (timeline.state_at("master-1", 42.0) is State.UNREACHABLE) is is_retained
 
 
 def test_a_service_that_ends_everywhere_is_not_taken_for_some_of_its_members(cluster, memory):
@@ -146,28 +159,30 @@ def test_a_service_that_ends_everywhere_is_not_taken_for_some_of_its_members(clu
 
 def test_a_voter_that_never_runs_is_seen_in_the_list_and_takes_the_margin(cluster, memory):
     (cause,) = by_name(cluster, "etcd has a voter that never started")
-    seen = incident_of(cluster, cause, seed=3, missed=0.0)
-    found = explain(cluster, seen, memory=memory)
-    assert found.known and found.best.name == cause.name
-    assert {one.spare for one in margins(cluster, seen) if one.group == "etcd"} == {0, 1}
+    timeline = incident_of(cluster, cause, seed=3, missed=0.0)
+    result = explain(cluster, timeline, memory=memory)
+    assert result.known and result.best.name == cause.name
+    assert {margin.spare for margin in margins(cluster, timeline) if margin.group == "etcd"} == {0, 1}
 
 
 def test_a_voter_that_never_runs_is_still_away_when_the_leader_who_listed_it_is_gone(cluster):
-    def says(name):
-        outcome, said, took = member(name, "id-master-1", 2, 1)
-        listing = outcome, said | {"voters": [*(f"id-{one}" for one in masters), "id-nobody"]}, took
+    def make_responder(name):
+        outcome, status, took = member(name, "id-master-1", 2, 1)
+        listing = outcome, status | {"voters": [*(f"id-{voter}" for voter in voters), "id-nobody"]}, took
         return lambda time: SILENT if name == "master-1" and time > 10.0 else listing
 
-    masters = cluster.raft_group("etcd").voters
-    seen = observed(written(*(asked("etcd", one, 30.0, says(one)) for one in masters), end=30.0), cluster)
-    spare = {one.spare: one.seconds for one in margins(cluster, seen) if one.group == "etcd"}
+    voters = cluster.raft_group("etcd").voters
+    timeline = observed(
+        written(*(asked("etcd", voter, 30.0, make_responder(voter)) for voter in voters), end=30.0), cluster
+    )
+    spare = {margin.spare: margin.seconds for margin in margins(cluster, timeline) if margin.group == "etcd"}
     assert spare.get(-1, 0.0) > 15.0
 
 
 def test_beside_a_voter_that_never_runs_no_member_may_be_restarted(cluster):
     (cause,) = by_name(cluster, "etcd has a voter that never started")
-    seen = incident_of(cluster, cause, seed=3, missed=0.0, horizon=30.0)
-    (part,), (etcd, vault) = condition.advised(condition.watched(seen, cluster), cluster)
+    timeline = incident_of(cluster, cause, seed=3, missed=0.0, horizon=30.0)
+    (part,), (etcd, vault) = condition.advised(condition.watched(timeline, cluster), cluster)
     assert part["do"].startswith("remove members")
     assert (etcd.now.margin, etcd.actions, vault.now.margin) == (0, (), 1)
     assert etcd.prohibitions
@@ -175,72 +190,74 @@ def test_beside_a_voter_that_never_runs_no_member_may_be_restarted(cluster):
 
 def test_three_faults_at_once_are_none_of_the_entries_and_the_nearest_has_two_of_them(cluster, memory):
     three = by_name(cluster, "tron's process crashed", "solana's process crashed", "kubelet on master-1 down")
-    found = explain(cluster, incident_of(cluster, three, seed=3), memory=memory)
-    assert not found.known
-    assert len({one.name for one in found.best.parts} & {one.name for one in three}) == 2
+    result = explain(cluster, incident_of(cluster, three, seed=3), memory=memory)
+    assert not result.known
+    assert len({cause.name for cause in result.best.parts} & {cause.name for cause in three}) == 2
 
 
 def test_what_was_thrown_away_is_named_with_the_reason(explanation):
-    why = dict(explanation.discarded)
-    assert "tron" in why["tron's network halts"]
-    assert why["discovery down"] == "it would not affect any probed component"
-    assert "worker-2" in why["worker-2 lost"]
+    reasons = dict(explanation.discarded)
+    assert "tron" in reasons["tron's network halts"]
+    assert reasons["discovery down"] == "it would not affect any probed component"
+    assert "worker-2" in reasons["worker-2 lost"]
 
 
 def test_a_replay_holds_what_was_seen_against_what_would_be_seen(cluster):
-    """The chains serve their clients all the time, and nobody reaches them through the cluster."""
-    (cut,) = by_name(cluster, "us-east-1 and dc-1 partitioned")
-    seen = watched(cluster, dict.fromkeys(("solana", "tron", "ethereum"), State.UNREACHABLE), 30.0, 180.0)
+    """The chain nodes keep serving their clients, but cannot be probed through the cluster."""
+    (partition,) = by_name(cluster, "us-east-1 and dc-1 partitioned")
+    timeline = watched(cluster, dict.fromkeys(("solana", "tron", "ethereum"), State.UNREACHABLE), 30.0, 180.0)
     solana = next(
-        one for one in replay(cluster, seen, cut, at=30.0, replicates=5).outages if one.service == "solana"
+        outage
+        for outage in replay(cluster, timeline, partition, at=30.0, replicates=5).outages
+        if outage.service == "solana"
     )
     assert (solana.predicted.high, solana.observed, solana.inside) == (0.0, 150.0, True)
 
 
 def test_a_replay_starts_with_the_leaders_that_were_seen_and_judges_each_service(cluster, night, explanation):
-    again = replay(cluster, night, explanation.best, replicates=60, parameters=Parameters.embedded())
-    assert again.scenario.initial == {"etcd": "master-1", "vault": "master-1"}
-    assert again.scenario.horizon == night.horizon
-    table = {o.service: o for o in again.outages}
+    replayed = replay(cluster, night, explanation.best, replicates=60, parameters=Parameters.embedded())
+    assert replayed.scenario.initial == {"etcd": "master-1", "vault": "master-1"}
+    assert replayed.scenario.horizon == night.horizon
+    table = {outage.service: outage for outage in replayed.outages}
     assert table["etcd"].inside and table["solana"].inside
     assert table["mesh"].observed is None and table["mesh"].inside is None
-    assert again.predicted.state_at("master-1", 40.0) is State.DOWN
+    assert replayed.predicted.state_at("master-1", 40.0) is State.DOWN
 
 
 def watched(cluster, away, since, until):
-    """Three minutes in which everything was up, but for some parts from one moment to another."""
+    """Return a 3-minute timeline that is healthy except for `outages` from `since` to `until`."""
     names = [*cluster.service_names, *(machine.name for machine in cluster.machines)]
-    found = []
+    intervals = []
     for name in names:
         if name in away:
-            found += [Interval(name, State.UP, 0.0, since), Interval(name, away[name], since, until)]
+            intervals += [Interval(name, State.UP, 0.0, since), Interval(name, away[name], since, until)]
         start = until if name in away else 0.0
-        found += [Interval(name, State.UP, start, 180.0)] if start < 180.0 else []
-    return Timeline("observed", 180.0, tuple(found))
+        intervals += [Interval(name, State.UP, start, 180.0)] if start < 180.0 else []
+    return Timeline("observed", 180.0, tuple(intervals))
 
 
 @pytest.mark.parametrize(
-    "away",
+    "outages",
     [
         pytest.param({"kubernetes-api": State.DOWN, "vault": State.DOWN}, marks=pytest.mark.long),
         pytest.param({"etcd": State.NO_QUORUM}, marks=pytest.mark.long),
         {"vault": State.NO_LEADER},
     ],
-    ids=lambda away: "+".join(away),
+    ids=lambda outages: "+".join(outages),
 )
-def test_a_lasting_outage_that_no_candidate_explains_is_none_of_them_and_never_nothing(cluster, away):
-    """Every machine answers, and etcd has no quorum: its processes are no candidates."""
-    found = explain(cluster, watched(cluster, away, 30.0, 150.0))
-    assert not found.known
-    assert sum(cause.probability for cause in found.causes if cause.fault is None) < 0.01
-    assert found.none_of_these + sum(cause.probability for cause in found.causes) == pytest.approx(1.0)
-    assert UNKNOWN_CAUSE in answer_line(found)
-    table = sections.causes(found).blocks[0]
+def test_unexplained_outage_is_an_unknown_cause(cluster, outages):
+    """No candidate explains a lasting service outage while every machine responds."""
+    result = explain(cluster, watched(cluster, outages, 30.0, 150.0))
+    assert not result.known
+    assert sum(cause.probability for cause in result.causes if cause.fault is None) < 0.01
+    assert result.none_of_these + sum(cause.probability for cause in result.causes) == pytest.approx(1.0)
+    assert UNKNOWN_CAUSE in answer_line(result)
+    table = sections.causes(result).blocks[0]
     assert isinstance(table, Table) and table.rows[-1][1] == UNKNOWN_CAUSE
-    assert UNKNOWN_CAUSE in tables.causes(found).index
+    assert UNKNOWN_CAUSE in tables.causes(result).index
 
 
 @pytest.mark.long
 def test_a_second_of_silence_is_no_unknown_fault(cluster):
-    found = explain(cluster, watched(cluster, {"kubernetes-api": State.DOWN}, 30.0, 31.0))
-    assert found.best.fault is None and found.known
+    result = explain(cluster, watched(cluster, {"kubernetes-api": State.DOWN}, 30.0, 31.0))
+    assert result.best.fault is None and result.known

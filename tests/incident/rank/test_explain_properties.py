@@ -1,4 +1,4 @@
-"""What an explanation never does, whatever was seen: each held against watches that are written down by hand."""
+"""Invariants of ranking by simulation, checked on synthetic timelines."""
 
 from __future__ import annotations
 
@@ -27,41 +27,45 @@ def memory():
 
 
 def seen(cluster, horizon, *away):
-    """A watch in which all was up but for (component, state, from, until)."""
+    """Return a timeline that is healthy except for outages given as (component, state, start, end)."""
     names = [*cluster.service_names, *(machine.name for machine in cluster.machines)]
-    found = []
+    intervals = []
     for name in names:
         now = 0.0
-        for _, state, start, end in (one for one in away if one[0] == name):
-            found += [Interval(name, State.UP, now, start), Interval(name, state, start, end)]
+        for _, state, start, end in (outage for outage in away if outage[0] == name):
+            intervals += [Interval(name, State.UP, now, start), Interval(name, state, start, end)]
             now = end
-        found += [Interval(name, State.UP, now, horizon)] if now < horizon else []
-    return Timeline("observed", horizon, tuple(found))
+        intervals += [Interval(name, State.UP, now, horizon)] if now < horizon else []
+    return Timeline("observed", horizon, tuple(intervals))
 
 
 def named(cluster, *names):
-    known = {one.name: one for one in candidates(cluster)}
-    return [known[name] for name in names]
+    by_name = {candidate.name: candidate for candidate in candidates(cluster)}
+    return [by_name[name] for name in names]
 
 
 def failures(cluster):
-    """All that can fail as a whole: machines, places, processes, providers."""
-    return [one for one in candidates(cluster) if one.fault and one.fault.kind == "fail"]
+    """Return the candidates in which a whole machine, zone, site, process or provider fails."""
+    return [
+        candidate for candidate in candidates(cluster) if candidate.fault and candidate.fault.kind == "fail"
+    ]
 
 
 @pytest.mark.parametrize("lasted", [31.0, HOUR_S])
 def test_an_outage_of_more_than_half_a_minute_is_never_nothing(cluster, memory, lasted):
-    """One part at a time is away, and nothing that follows from it is seen: the least that an outage can show.
+    """Use the weakest evidence of an outage: one component is down, with no visible consequences.
 
-    The candidates are those that leave no trace, which is the same as nothing.
+    The only candidates have no visible effect, so they are equivalent to "nothing failed".
     """
-    few = named(cluster, "slow path us-east-1 to dc-1", "discovery down")
+    invisible = named(cluster, "slow path us-east-1 to dc-1", "discovery down")
     for name in ("master-1", "worker-1", *cluster.service_names):
         state = SILENT if name in ("master-1", "worker-1") else State.DOWN
-        watch = seen(cluster, lasted + 60, (name, state, 30.0, 30.0 + lasted))
-        found = explain(cluster, watch, among=few, memory=memory)
-        nothing = sum(one.probability for one in found.causes if one.fault is None)
-        assert nothing < max(found.none_of_these, found.best.probability if found.best.fault else 0), name
+        timeline = seen(cluster, lasted + 60, (name, state, 30.0, 30.0 + lasted))
+        result = explain(cluster, timeline, among=invisible, memory=memory)
+        no_fault_probability = sum(cause.probability for cause in result.causes if cause.fault is None)
+        assert no_fault_probability < max(
+            result.none_of_these, result.best.probability if result.best.fault else 0
+        ), name
 
 
 @pytest.mark.parametrize(
@@ -70,18 +74,22 @@ def test_an_outage_of_more_than_half_a_minute_is_never_nothing(cluster, memory, 
 def test_where_no_machine_answers_the_observers_own_way_is_doubted_first(
     cluster, memory, lasted, answers, doubted
 ):
-    away = [(one.name, SILENT, 10.0, 10.0 + lasted) for one in cluster.machines if one.name not in answers]
-    found = explain(
-        cluster, seen(cluster, 70.0, *away), among=named(cluster, "us-east-1 lost"), memory=memory
+    outages = [
+        (machine.name, SILENT, 10.0, 10.0 + lasted)
+        for machine in cluster.machines
+        if machine.name not in answers
+    ]
+    result = explain(
+        cluster, seen(cluster, 70.0, *outages), among=named(cluster, "us-east-1 lost"), memory=memory
     )
-    assert found.to_dict()["all_silent"] is doubted
-    assert answer_line(found).startswith(ALL_SILENT) is doubted
+    assert result.to_dict()["all_silent"] is doubted
+    assert answer_line(result).startswith(ALL_SILENT) is doubted
 
 
 def test_machines_that_are_silent_together_for_a_moment_are_no_fault(cluster):
-    away = [(name, SILENT, 30.0, 35.0) for name in ("master-1", "master-2", "worker-1")]
-    found = explain(cluster, seen(cluster, 70.0, *away, ("kubernetes-api", State.DOWN, 30.0, 36.0)))
-    assert found.known and found.best.fault is None
+    outages = [(name, SILENT, 30.0, 35.0) for name in ("master-1", "master-2", "worker-1")]
+    result = explain(cluster, seen(cluster, 70.0, *outages, ("kubernetes-api", State.DOWN, 30.0, 36.0)))
+    assert result.known and result.best.fault is None
 
 
 @pytest.mark.parametrize(
@@ -91,35 +99,39 @@ def test_machines_that_are_silent_together_for_a_moment_are_no_fault(cluster):
 def test_masters_that_take_writes_live_though_they_are_silent_for_a_while(
     cluster, memory, lasted, api, doubted
 ):
-    away = [(one.name, SILENT, 20.0, 20.0 + lasted) for one in cluster.machines]
-    watch = seen(cluster, 70.0, *away, ("kubernetes-api", api, 19.0, 21.0 + lasted))
-    found = explain(cluster, watch, among=named(cluster, "us-east-1 lost"), memory=memory)
-    assert (found.known and found.best.fault is None) is doubted
-    assert any(note.startswith("ignored") for note in found.notes) is doubted
+    outages = [(machine.name, SILENT, 20.0, 20.0 + lasted) for machine in cluster.machines]
+    timeline = seen(cluster, 70.0, *outages, ("kubernetes-api", api, 19.0, 21.0 + lasted))
+    result = explain(cluster, timeline, among=named(cluster, "us-east-1 lost"), memory=memory)
+    assert (result.known and result.best.fault is None) is doubted
+    assert any(note.startswith("ignored") for note in result.notes) is doubted
 
 
 def within(watch, horizon):
-    """The same incident at the end of a longer watch, in which a question a minute went unanswered before it."""
+    """Move an incident to the end of a longer recording that loses one probe per minute."""
     before = horizon - watch.horizon
-    found = watch.shifted(before)
+    shifted = watch.shifted(before)
     quiet = [Interval(name, State.UP, 0.0, before) for name in watch.components if name != "master-3"]
     missed = [60.0 * n for n in range(1, int(before / 60))]
     quiet += [Interval("master-3", SILENT, at, at + 0.5) for at in missed]
     quiet += [
-        Interval("master-3", State.UP, a, b)
-        for a, b in zip([0.0, *(at + 0.5 for at in missed)], [*missed, before], strict=True)
+        Interval("master-3", State.UP, start, end)
+        for start, end in zip([0.0, *(at + 0.5 for at in missed)], [*missed, before], strict=True)
     ]
-    events = (Event(0.0, one.component, one.text, one.kind) for one in watch.events if one.kind == "leader")
-    return replace(found, intervals=(*found.intervals, *quiet), events=tuple(events))
+    events = (
+        Event(0.0, event.component, event.text, event.kind)
+        for event in watch.events
+        if event.kind == "leader"
+    )
+    return replace(shifted, intervals=(*shifted.intervals, *quiet), events=tuple(events))
 
 
 @pytest.mark.long
 def test_how_long_was_watched_does_not_change_the_answer(cluster, memory):
     (truth,) = named(cluster, "master-2 lost")
-    watch = incident_of(cluster, truth, seed=4, horizon=75.0)
-    short = explain(cluster, watch, memory=memory).best
+    timeline = incident_of(cluster, truth, seed=4, horizon=75.0)
+    short = explain(cluster, timeline, memory=memory).best
     for horizon in (2 * HOUR_S, 24 * HOUR_S):
-        long = explain(cluster, within(watch, horizon), memory=memory).best
+        long = explain(cluster, within(timeline, horizon), memory=memory).best
         assert (long.name, long.alike) == (short.name, short.alike)
         assert long.probability == pytest.approx(short.probability, abs=0.02)
         assert long.fault.at - (horizon - 75.0) == pytest.approx(short.fault.at, abs=0.6)
@@ -137,31 +149,31 @@ def test_how_long_was_watched_does_not_change_the_answer(cluster, memory):
     ],
 )
 def test_a_site_of_which_one_machine_answers_is_not_lost(cluster, memory, two, site, followed):
-    away = {**dict.fromkeys(two, SILENT), **followed}
-    watch = seen(cluster, 120.0, *((name, state, 30.0, 120.0) for name, state in away.items()))
-    found = explain(cluster, watch, among=failures(cluster), memory=memory)
-    assert f"{site} lost" not in (found.best.name, *found.best.alike)
-    assert {*found.best.components} == {*two}
-    assert found.known
+    outages = {**dict.fromkeys(two, SILENT), **followed}
+    timeline = seen(cluster, 120.0, *((name, state, 30.0, 120.0) for name, state in outages.items()))
+    result = explain(cluster, timeline, among=failures(cluster), memory=memory)
+    assert f"{site} lost" not in (result.best.name, *result.best.alike)
+    assert {*result.best.components} == {*two}
+    assert result.known
 
 
 def test_two_faults_at_once_are_one_cause_with_two_parts(cluster, memory):
     pair = named(cluster, "master-2 lost", "omni down")
-    found = explain(cluster, incident_of(cluster, pair, seed=3), among=failures(cluster), memory=memory)
-    assert found.best.name == "master-2 lost and omni down"
-    assert [one.name for one in found.best.parts] == ["master-2 lost", "omni down"]
-    assert [fault.targets for fault in found.best.scenario.faults] == [("master-2",), ("omni",)]
-    first = document(found, incident_of(cluster, pair, seed=3), cluster)["causes"][0]
+    result = explain(cluster, incident_of(cluster, pair, seed=3), among=failures(cluster), memory=memory)
+    assert result.best.name == "master-2 lost and omni down"
+    assert [part.name for part in result.best.parts] == ["master-2 lost", "omni down"]
+    assert [fault.targets for fault in result.best.scenario.faults] == [("master-2",), ("omni",)]
+    first = document(result, incident_of(cluster, pair, seed=3), cluster)["causes"][0]
     assert first["kinds"] == ["machine-lost", "provider-away"]
     assert first["components"] == ["master-2", "omni"]
-    assert [one["caused_by"] for one in first["chain"][:2]] == [None, None]
-    by = {one["components"][0]: one["caused_by"] for one in first["chain"][2:]}
-    assert (by["etcd"], by["management"]) == ("machine-lost", "provider-away")
+    assert [part["caused_by"] for part in first["chain"][:2]] == [None, None]
+    caused_by = {part["components"][0]: part["caused_by"] for part in first["chain"][2:]}
+    assert (caused_by["etcd"], caused_by["management"]) == ("machine-lost", "provider-away")
 
 
 def two_masters_lost(cluster):
-    """The one that is left shows more trouble than the second that went."""
-    whole = seen(
+    """Return a loss of two control-plane nodes, where the survivor shows more symptoms than the second one."""
+    timeline = seen(
         cluster,
         48.0,
         ("master-1", SILENT, 7.0, 48.0),
@@ -173,20 +185,22 @@ def two_masters_lost(cluster):
         ("vault", State.NO_LEADER, 7.0, 13.0),
     )
     parts = (
-        Interval(f"{name} on master-2", *stretch)
+        Interval(f"{name} on master-2", *period)
         for name, state in (("etcd", State.NO_LEADER), ("kubernetes-api", State.DEGRADED))
-        for stretch in ((State.UP, 0.0, 14.0), (state, 14.0, 48.0))
+        for period in ((State.UP, 0.0, 14.0), (state, 14.0, 48.0))
     )
-    asked = tuple(one for one in whole.intervals if one.component != "vault" or one.start < 13.0)
-    return replace(whole, intervals=asked, parts=tuple(parts))
+    probed = tuple(
+        interval for interval in timeline.intervals if interval.component != "vault" or interval.start < 13.0
+    )
+    return replace(timeline, intervals=probed, parts=tuple(parts))
 
 
 def test_two_lost_masters_are_not_blamed_on_the_one_that_is_left(cluster, memory):
     among = named(
         cluster, "master-1 lost", "master-3 lost", "master-2 disconnected", "etcd on master-2 exited"
     )
-    found = explain(cluster, two_masters_lost(cluster), among=among, memory=memory)
-    assert found.known and found.best.name == "master-1 lost and master-3 lost"
+    result = explain(cluster, two_masters_lost(cluster), among=among, memory=memory)
+    assert result.known and result.best.name == "master-1 lost and master-3 lost"
 
 
 def test_a_silent_machine_is_not_explained_by_what_would_only_have_left_it_unready(cluster, memory):
@@ -196,45 +210,47 @@ def test_a_silent_machine_is_not_explained_by_what_would_only_have_left_it_unrea
 
 def test_pods_of_two_machines_that_are_silent_together_for_a_moment_are_no_fault(cluster):
     pods = (Interval(name, SILENT, 30.0, 34.0) for name in ("vault on master-2", "ethereum"))
-    found = explain(cluster, replace(seen(cluster, 70.0), parts=tuple(pods)))
-    assert found.known and found.best.fault is None
+    result = explain(cluster, replace(seen(cluster, 70.0), parts=tuple(pods)))
+    assert result.known and result.best.fault is None
 
 
 @pytest.mark.long
 def test_the_second_of_two_faults_came_when_its_own_trouble_began(cluster, memory):
-    """Alone it would fit best where the first one's trouble began."""
+    """Fitted in isolation, it would be placed at the onset of the first fault."""
     pair = named(cluster, "us-east-1a lost", "master-3 restarted")
     among = [*pair, *named(cluster, "master-1 lost", "master-3 lost", "etcd on master-3 exited")]
-    found = explain(cluster, incident_of(cluster, pair, seed=9), among=among, memory=memory)
-    assert "us-east-1a lost and master-3 restarted" in (found.best.name, *found.best.alike)
+    result = explain(cluster, incident_of(cluster, pair, seed=9), among=among, memory=memory)
+    assert "us-east-1a lost and master-3 restarted" in (result.best.name, *result.best.alike)
 
 
 def test_a_second_fault_on_the_same_machine_follows_from_the_first(cluster):
-    alone = []
+    single_causes = []
     for fault in (Fault.lose_disk("worker-1", 20.0), Fault.fail("worker-1", 30.0)):
         scenario = Scenario("found", 90.0, (fault,))
-        why = Reasons((), (), ())
-        alone.append(Cause("found", fault, scenario, 0.5, 0.0, 1.0, "", why, components=("worker-1",)))
-    both = Scenario("found", 90.0, tuple(one.fault for one in alone))
-    cause = replace(alone[0], scenario=both, parts=tuple(alone))
-    found = Explanation((cause,), (), 20.0, 2, 0, 0.0)
-    (told,) = document(found, seen(cluster, 90.0), cluster)["causes"]
-    assert [(one["kind"], one["caused_by"]) for one in told["chain"]] == [
+        reasons = Reasons((), (), ())
+        single_causes.append(
+            Cause("found", fault, scenario, 0.5, 0.0, 1.0, "", reasons, components=("worker-1",))
+        )
+    both = Scenario("found", 90.0, tuple(part.fault for part in single_causes))
+    cause = replace(single_causes[0], scenario=both, parts=tuple(single_causes))
+    result = Explanation((cause,), (), 20.0, 2, 0, 0.0)
+    (entry,) = document(result, seen(cluster, 90.0), cluster)["causes"]
+    assert [(part["kind"], part["caused_by"]) for part in entry["chain"]] == [
         ("disk-lost", None),
         ("machine-lost", "disk-lost"),
     ]
 
 
 def test_a_machine_with_another_boot_id_did_not_hang(cluster, memory):
-    """It was silent for 40 s, which is short for a restart; the boot id decides all the same."""
+    """An outage of 40 s is short for a reboot, but the boot id is decisive."""
     among = named(cluster, "master-2 hangs", "master-2 restarted", "master-2 disconnected")
-    watch = seen(cluster, 200.0, ("master-2", SILENT, 30.0, 70.0)).only(["master-1", "master-2"])
-    for then, name in ((State.UP, "master-2 hangs"), (State.BOOTING, "master-2 restarted")):
+    timeline = seen(cluster, 200.0, ("master-2", SILENT, 30.0, 70.0)).only(["master-1", "master-2"])
+    for boot_state, name in ((State.UP, "master-2 hangs"), (State.BOOTING, "master-2 restarted")):
         boots = (
             Interval("boot of master-2", State.UP, 0.0, 30.0),
-            Interval("boot of master-2", then, 70.0, 200.0),
+            Interval("boot of master-2", boot_state, 70.0, 200.0),
         )
-        assert explain(cluster, replace(watch, parts=boots), among=among, memory=memory).best.name == name
+        assert explain(cluster, replace(timeline, parts=boots), among=among, memory=memory).best.name == name
 
 
 @pytest.mark.parametrize(
@@ -253,20 +269,21 @@ def test_a_machine_with_another_boot_id_did_not_hang(cluster, memory):
 )
 def test_which_disks_are_listed_and_where_large_questions_are_lost_decides(cluster, memory, truth, rival):
     among = named(cluster, truth, rival)
-    found = explain(cluster, incident_of(cluster, among[0], seed=1), among=among, memory=memory)
-    assert (found.known, found.best.name, found.best.alike) == (True, truth, ())
+    result = explain(cluster, incident_of(cluster, among[0], seed=1), among=among, memory=memory)
+    assert (result.known, result.best.name, result.best.alike) == (True, truth, ())
 
 
 def test_a_watch_of_nothing_is_refused(cluster):
-    for nothing in (Timeline("observed", 60.0), seen(cluster, 0.0)):
+    for empty in (Timeline("observed", 60.0), seen(cluster, 0.0)):
         with pytest.raises(InputError, match="is empty"):
-            explain(cluster, nothing)
+            explain(cluster, empty)
 
 
 def test_a_watch_of_another_cluster_is_refused_and_says_what_is_foreign(cluster):
-    watch = seen(cluster, 60.0, ("master-1", SILENT, 30.0, 60.0))
+    timeline = seen(cluster, 60.0, ("master-1", SILENT, 30.0, 60.0))
     renamed = tuple(
-        replace(one, component=one.component.replace("master-", "cp-")) for one in watch.intervals
+        replace(interval, component=interval.component.replace("master-", "cp-"))
+        for interval in timeline.intervals
     )
     with pytest.raises(InputError, match="cp-1, cp-2, cp-3"):
-        explain(cluster, replace(watch, intervals=renamed))
+        explain(cluster, replace(timeline, intervals=renamed))

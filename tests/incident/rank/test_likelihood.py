@@ -1,4 +1,4 @@
-"""What a lane shows has a probability: over all that it can show, they add up to one."""
+"""Tests of the likelihood of a component's observed state sequence."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ SILENT = State.UNREACHABLE
 
 
 def lane(*changes: tuple[State, float, float], sort: str = "management") -> Points:
-    own = [Stretch("it", state, sign(sort, state), start, end) for state, start, end in changes]
-    return points_of([(own, sort)], np.arange(0.0, own[-1].end, 3.0).tolist(), lambda _: 1e-5)
+    periods = [Stretch("it", state, sign(sort, state), start, end) for state, start, end in changes]
+    return points_of([(periods, sort)], np.arange(0.0, periods[-1].end, 3.0).tolist(), lambda _: 1e-5)
 
 
 def away_with(points: Points, share: np.ndarray) -> float:
@@ -29,11 +29,11 @@ def away_with(points: Points, share: np.ndarray) -> float:
 
 @pytest.mark.parametrize("quiet", [False, True])
 def test_all_that_a_lane_can_show_adds_up_to_one(quiet: bool) -> None:
-    dice = np.random.default_rng(1)
+    rng = np.random.default_rng(1)
     count = 6
-    shares = dice.dirichlet(np.ones(3), size=(4, count))
-    noise = dice.uniform(0.0, 0.3, size=(3, count))
-    some = Points(
+    probabilities = rng.dirichlet(np.ones(3), size=(4, count))
+    noise = rng.uniform(0.0, 0.3, size=(3, count))
+    points = Points(
         np.zeros(count, int),
         np.arange(count) == 0,
         np.arange(count) * 1.0,
@@ -41,20 +41,20 @@ def test_all_that_a_lane_can_show_adds_up_to_one(quiet: bool) -> None:
         np.full(count, 3),
         *noise,
     )
-    every = (replace(some, sign=np.array(signs)) for signs in product(range(3), repeat=count))
-    assert sum(np.exp(log_likelihoods(one, shares, quiet=quiet)) for one in every) == pytest.approx(
-        np.ones((4, 1))
-    )
+    sequences = (replace(points, sign=np.array(signs)) for signs in product(range(3), repeat=count))
+    assert sum(
+        np.exp(log_likelihoods(sequence, probabilities, quiet=quiet)) for sequence in sequences
+    ) == pytest.approx(np.ones((4, 1)))
 
 
 def test_who_foretells_an_outage_beats_who_lets_anything_happen() -> None:
     points = lane((UP, 0, 20), (DOWN, 20, 60))
-    foretold = np.where(points.time > 20, 0.99, 0.01)
-    assert away_with(points, foretold) > away_with(points, np.full(len(points.time), 0.5)) + 3
+    predicted = np.where(points.time > 20, 0.99, 0.01)
+    assert away_with(points, predicted) > away_with(points, np.full(len(points.time), 0.5)) + 3
 
 
 def test_an_hour_that_is_not_explained_weighs_more_than_a_minute() -> None:
-    minute, hour = (lane((UP, 0, 20), (DOWN, 20, 20 + lasted)) for lasted in (60, 3600))
+    minute, hour = (lane((UP, 0, 20), (DOWN, 20, 20 + duration_s)) for duration_s in (60, 3600))
     assert (
         away_with(hour, np.full(len(hour.time), 1e-3))
         < away_with(minute, np.full(len(minute.time), 1e-3)) - 2
@@ -62,17 +62,19 @@ def test_an_hour_that_is_not_explained_weighs_more_than_a_minute() -> None:
 
 
 def test_a_moment_of_silence_is_nothing_and_a_moment_of_refusal_is_an_answer() -> None:
-    def seen(*changes: tuple[State, float, float]) -> list[State]:
+    def get_filtered_states(*changes: tuple[State, float, float]) -> list[State]:
         return [
-            one.state
-            for one in stretches([Interval("it", *one) for one in changes], "vault", Window(0, 60, ()))
+            period.state
+            for period in stretches(
+                [Interval("it", *period) for period in changes], "vault", Window(0, 60, ())
+            )
         ]
 
-    assert seen((UP, 0, 20), (SILENT, 20, 22), (UP, 22, 60)) == [UP]
-    assert seen((UP, 0, 20), (DOWN, 20, 21), (UP, 21, 60)) == [UP, DOWN, UP]
+    assert get_filtered_states((UP, 0, 20), (SILENT, 20, 22), (UP, 22, 60)) == [UP]
+    assert get_filtered_states((UP, 0, 20), (DOWN, 20, 21), (UP, 21, 60)) == [UP, DOWN, UP]
 
 
 def test_the_fitted_model_takes_nothing_for_impossible() -> None:
     for sort, signs in SIGNS.items():
-        shares = fitted().confusion(sort)[: len(signs), : len(signs)]
-        assert shares.min() > 0 and shares.sum(axis=1) == pytest.approx(1.0)
+        probabilities = fitted().confusion(sort)[: len(signs), : len(signs)]
+        assert probabilities.min() > 0 and probabilities.sum(axis=1) == pytest.approx(1.0)

@@ -1,4 +1,4 @@
-"""No row of the vocabulary is dead: a watch, or a rule, names each."""
+"""Every fault in the catalogue can be diagnosed, from a recording or from logs."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ from meshlab.model import Topology
 
 EXAMPLES = yaml_text.load(Path(__file__).with_name("named.yaml").read_text(encoding="utf-8"))
 BY_ANSWERS = {"talos-away"}
-"""Named by what a watch is answered, as tests/incident/collect/observe/test_credible.py holds."""
+"""Diagnosed from probe responses, and tested in tests/incident/collect/observe."""
 BY_STATE = {"replicas-unavailable"}
-"""Named by the state at capture; see tests/incident/test_state_at_capture.py."""
+"""Diagnosed from the state at capture; see tests/incident/test_state_at_capture.py."""
 
 
 def test_every_fault_is_a_candidate_or_has_lines_that_name_it(cluster: Topology) -> None:
-    """That what the embedded cluster says is read as its fault is held in tests/emulate/faults/test_said.py."""
-    watched = {word_of(one, cluster) for one in candidates(cluster) if one.fault}
+    """The logs that the emulator injects are tested in tests/emulate/faults."""
+    simulated = {word_of(candidate, cluster) for candidate in candidates(cluster) if candidate.fault}
     without_signature = {name for name, fault in FAULTS.items() if not fault.signatures}
-    assert without_signature - watched - BY_ANSWERS - BY_STATE - sayings().keys() - EXAMPLES.keys() == set()
+    assert without_signature - simulated - BY_ANSWERS - BY_STATE - sayings().keys() - EXAMPLES.keys() == set()
 
 
-@pytest.mark.parametrize("word", EXAMPLES)
-def test_its_lines_make_a_fault_a_cause(word: str) -> None:
-    seen = evidence(EXAMPLES[word])
-    assert FAULTS[word] in [one.fault for one in rank(findings(seen), seen).causes]
+@pytest.mark.parametrize("fault_id", EXAMPLES)
+def test_example_logs_rank_their_fault(fault_id: str) -> None:
+    parsed = evidence(EXAMPLES[fault_id])
+    assert FAULTS[fault_id] in [cause.fault for cause in rank(findings(parsed), parsed).causes]

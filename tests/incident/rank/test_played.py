@@ -1,4 +1,4 @@
-"""The vocabulary and the simulator speak of the same faults."""
+"""The fault catalogue and the simulator cover the same faults."""
 
 from __future__ import annotations
 
@@ -17,25 +17,31 @@ def scenario(played: tuple[str, ...], cluster: Topology) -> Scenario:
     return parse_scenario(f"horizon: 20m\nfaults: [{faults}]\n", cluster)
 
 
-SIMULATED = {word: fault.scenario for word, fault in FAULTS.items() if fault.scenario}
+SIMULATED = {fault_id: fault.scenario for fault_id, fault in FAULTS.items() if fault.scenario}
 
 
-@pytest.mark.parametrize("played", sorted(set(SIMULATED.values())), ids=lambda played: played[0])
-def test_each_example_shows_in_some_part(played: tuple[str, ...], cluster: Topology) -> None:
-    (timeline,) = simulate(cluster, scenario(played, cluster), replicates=1, seed=0).timelines
+@pytest.mark.parametrize("steps", sorted(set(SIMULATED.values())), ids=lambda steps: steps[0])
+def test_each_scenario_affects_a_component(steps: tuple[str, ...], cluster: Topology) -> None:
+    (timeline,) = simulate(cluster, scenario(steps, cluster), replicates=1, seed=0).timelines
     assert {interval.state for interval in timeline.intervals} > {State.UP}
 
 
 def test_every_kind_of_a_scenario_has_a_word_and_every_word_that_a_watch_names_is_played(
     cluster: Topology,
 ) -> None:
-    faults = {word: scenario(played, cluster).faults for word, played in SIMULATED.items()}
-    assert {fault.kind for some in faults.values() for fault in some} == KINDS.keys()
-    assert {word_of(one, cluster) for one in candidates(cluster) if one.fault} <= SIMULATED.keys()
-    named = {kind_of(one.fault, cluster) for one in candidates(cluster) if one.fault}
-    named |= {kind_of(fault, cluster) for some in faults.values() for fault in some}
-    assert {word: kind_of(faults[word][0], cluster) for word in named} == {word: word for word in named}
+    faults = {fault_id: scenario(steps, cluster).faults for fault_id, steps in SIMULATED.items()}
+    assert {fault.kind for group in faults.values() for fault in group} == KINDS.keys()
+    assert {
+        word_of(candidate, cluster) for candidate in candidates(cluster) if candidate.fault
+    } <= SIMULATED.keys()
+    reported = {kind_of(candidate.fault, cluster) for candidate in candidates(cluster) if candidate.fault}
+    reported |= {kind_of(fault, cluster) for group in faults.values() for fault in group}
+    assert {fault_id: kind_of(faults[fault_id][0], cluster) for fault_id in reported} == {
+        fault_id: fault_id for fault_id in reported
+    }
 
 
 def test_every_fault_has_an_injection() -> None:
-    assert [one.id for one in FAULTS.values() if not (one.injection.effect or one.injection.symptoms)] == []
+    assert [
+        fault.id for fault in FAULTS.values() if not (fault.injection.effect or fault.injection.symptoms)
+    ] == []

@@ -1,4 +1,4 @@
-"""One process of a machine that lives, or its disk, is told from the loss of the machine: by what the machine says."""
+"""The ranking distinguishes a failed process or disk from the loss of the whole machine."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ def memory():
 
 def of_masters(cluster):
     masters = {machine.name for machine in cluster.control_plane}
-    return [one for one in candidates(cluster) if masters.issuperset(one.components)]
+    return [candidate for candidate in candidates(cluster) if masters.issuperset(candidate.components)]
 
 
 def test_every_candidate_is_a_scenario_of_its_own(cluster):
-    for one in candidates(cluster):
-        if one.fault:
-            check_scenario(Scenario(one.name, 60.0, (one.fault,)), cluster)
+    for candidate in candidates(cluster):
+        if candidate.fault:
+            check_scenario(Scenario(candidate.name, 60.0, (candidate.fault,)), cluster)
 
 
 @pytest.mark.parametrize(
@@ -53,43 +53,45 @@ def test_what_ended_on_a_machine_that_lives_is_named_in_the_words_of_the_vocabul
     cluster, memory, truth, seed, kind
 ):
     among = of_masters(cluster)
-    (cause,) = (one for one in among if one.name == truth)
-    watch = incident_of(cluster, cause, seed)
-    found = explain(cluster, watch, among=among, memory=memory)
-    assert found.best.name == truth
-    told = document(found, watch, cluster)
-    assert told["causes"][0]["kind"] == kind
-    assert told["advice"] == [advice_for(FAULTS[kind], cause.components[0], cluster)]
+    (cause,) = (candidate for candidate in among if candidate.name == truth)
+    timeline = incident_of(cluster, cause, seed)
+    explanation = explain(cluster, timeline, among=among, memory=memory)
+    assert explanation.best.name == truth
+    ranking = document(explanation, timeline, cluster)
+    assert ranking["causes"][0]["kind"] == kind
+    assert ranking["advice"] == [advice_for(FAULTS[kind], cause.components[0], cluster)]
 
 
 def test_a_pod_that_was_sealed_before_the_watch_began_hides_no_later_fault(cluster, memory):
-    (cause,) = (one for one in of_masters(cluster) if one.name == "master-2 lost")
-    watch = incident_of(cluster, cause, 4)
-    others = (one for one in watch.parts if one.component != "vault on master-3")
-    sealed = replace(watch, parts=(*others, Interval("vault on master-3", State.SEALED, 0.0, watch.horizon)))
-    found = explain(cluster, sealed, among=of_masters(cluster), memory=memory)
-    assert "master-2 lost" in [one.name for one in found.best.parts or (found.best,)]
+    (cause,) = (candidate for candidate in of_masters(cluster) if candidate.name == "master-2 lost")
+    timeline = incident_of(cluster, cause, 4)
+    others = (interval for interval in timeline.parts if interval.component != "vault on master-3")
+    sealed = replace(
+        timeline, parts=(*others, Interval("vault on master-3", State.SEALED, 0.0, timeline.horizon))
+    )
+    explanation = explain(cluster, sealed, among=of_masters(cluster), memory=memory)
+    assert "master-2 lost" in [candidate.name for candidate in explanation.best.parts or (explanation.best,)]
 
 
 def watch_of_etcd(cluster, still_from, writes_until=40.0):
-    """Three members that answer; the log of master-3 grows until one moment, that of the others until another."""
+    """Return etcd's intervals if the Raft index of master-3 stops at `stalled_from`, and all at `writes_until`."""
 
-    def says(name):
+    def make_responder(name):
         return lambda t: member(
             name, "id-master-1", 2, int(10 * min(t, writes_until, still_from if name == "master-3" else t))
         )
 
     names = ("master-1", "master-2", "master-3")
-    runs = [asked("etcd", name, 40.0, says(name)) for name in names]
+    runs = [asked("etcd", name, 40.0, make_responder(name)) for name in names]
     runs += [asked("machine", name, 40.0, lambda _: UP) for name in names]
     return observed(written(*runs, end=40.0), cluster).of("etcd")
 
 
 def test_a_member_whose_log_stands_still_while_the_others_grow_is_noticed_after_three_seconds(cluster):
-    up, still = watch_of_etcd(cluster, still_from=20.0)
-    assert (up.state, still.state) == (State.UP, State.DEGRADED)
-    assert 22.5 < still.start < 24.5
-    assert "master-3" in still.cause
+    up, stalled = watch_of_etcd(cluster, still_from=20.0)
+    assert (up.state, stalled.state) == (State.UP, State.DEGRADED)
+    assert 22.5 < stalled.start < 24.5
+    assert "master-3" in stalled.cause
 
 
 def test_while_nothing_is_written_nobody_stands_still(cluster):

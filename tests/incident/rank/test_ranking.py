@@ -1,4 +1,4 @@
-"""What caused an incident, by what its lines say: roots before consequences, and room for what no line names."""
+"""Tests of ranking from logs: root causes outrank consequences, and an unknown cause stays possible."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ def ranked(*found: Finding) -> Ranking:
 
 
 def test_what_follows_from_another_is_not_the_cause() -> None:
-    ended = finding("terminated-by-asg", "m-2", 0.0)
-    gone = finding("instance", "m-2", 30.0)
+    termination = finding("terminated-by-asg", "m-2", 0.0)
+    outage = finding("instance", "m-2", 30.0)
     elected = finding("election", "etcd", 34.0, 1.0)
-    best = ranked(elected, gone, ended).causes[0]
-    assert best.finding is ended and set(best.explains) == {gone, elected}
+    best = ranked(elected, outage, termination).causes[0]
+    assert best.finding is termination and set(best.explains) == {outage, elected}
     assert best.probability > 0.9
 
 
@@ -41,18 +41,18 @@ def test_what_was_before_did_not_follow_and_neither_did_another_machine() -> Non
     killed = finding("oom-kill", "m-1", 100.0, 1.0)
     earlier = finding("sealed", "m-1", 10.0)
     elsewhere = finding("sealed", "m-2", 101.0)
-    (best,) = (one for one in ranked(killed, earlier, elsewhere).causes if one.finding is killed)
+    (best,) = (cause for cause in ranked(killed, earlier, elsewhere).causes if cause.finding is killed)
     assert best.explains == () and len(best.leaves) == 2
 
 
 def test_a_member_that_is_away_may_be_so_for_many_reasons() -> None:
-    found = ranked(finding("peer-lost", "m-3", 0.0))
-    assert found.causes[0].probability < 0.7 < found.causes[0].probability + found.none_of_these
+    ranking = ranked(finding("peer-lost", "m-3", 0.0))
+    assert ranking.causes[0].probability < 0.7 < ranking.causes[0].probability + ranking.none_of_these
 
 
 def test_where_nothing_was_found_nobody_knows() -> None:
-    found = ranked()
-    assert found.quiet and found.none_of_these == found.nothing_failed == 0.5
+    ranking = ranked()
+    assert ranking.quiet and ranking.none_of_these == ranking.nothing_failed == 0.5
 
 
 def test_errors_that_no_rule_knows_speak_against_nothing_and_harmless_lines_for_it() -> None:
@@ -63,8 +63,10 @@ def test_errors_that_no_rule_knows_speak_against_nothing_and_harmless_lines_for_
 
 
 def test_a_long_night_has_hundreds_of_signs() -> None:
-    found = ranked(*(finding("slow-disk", f"m-{number}", 60.0 * number) for number in range(500)))
-    assert math.isclose(found.none_of_these + sum(one.probability for one in found.causes), 1.0, rel_tol=1e-3)
+    ranking = ranked(*(finding("slow-disk", f"m-{number}", 60.0 * number) for number in range(500)))
+    assert math.isclose(
+        ranking.none_of_these + sum(cause.probability for cause in ranking.causes), 1.0, rel_tol=1e-3
+    )
 
 
 KINDS_OF_FAULTS = st.sampled_from(sorted({*FAULTS, "election", "change"} & KINDS.keys()))
@@ -78,13 +80,14 @@ FOUND = st.builds(
 
 
 @given(st.lists(FOUND, max_size=8), st.booleans())
-def test_probabilities_add_up_and_an_outage_is_never_nothing(found: list[Finding], dated: bool) -> None:
-    seen = found if dated else [replace(one, start=UNKNOWN, end=None) for one in found]
-    told = ranked(*seen)
-    total = sum(one.probability for one in told.causes) + told.none_of_these + told.nothing_failed
+def test_ranking_is_normalized_and_never_dismisses_outage(findings: list[Finding], dated: bool) -> None:
+    inputs = findings if dated else [replace(item, start=UNKNOWN, end=None) for item in findings]
+    ranking = ranked(*inputs)
+    probabilities = [cause.probability for cause in ranking.causes]
+    total = sum(probabilities) + ranking.none_of_these + ranking.nothing_failed
     assert math.isclose(total, 1.0)
-    if not told.quiet:
-        assert told.nothing_failed < max(told.none_of_these, *(one.probability for one in told.causes), 0.0)
+    if not ranking.quiet:
+        assert ranking.nothing_failed < max(ranking.none_of_these, *probabilities, 0.0)
 
 
 @pytest.mark.parametrize("lasts", [60.0, 7200.0])

@@ -1,4 +1,4 @@
-"""What another design would have made of an incident: simulated with the same draws, silent where it is the same."""
+"""Tests of counterfactuals: replaying an incident on a changed topology with the same random numbers."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from meshlab.simulate import Fault, Scenario
 
 
 def caused(*faults, watched=120.0):
-    """The scenario of a cause as `explain` would have found it."""
+    """Return a scenario like those that `explain` produces."""
     return Scenario("found", watched, faults, {"etcd": "master-1", "vault": "master-3"})
 
 
 def test_two_masters_away_stop_etcd_and_five_would_have_saved_it(cluster):
     cause = caused(Fault.fail("master-1", 20.0), Fault.fail("master-2", 30.0))
-    found = {(one.change, one.service): one for one in evaluate(cluster, cause, replicates=5)}
-    etcd = found["five control-plane nodes", "etcd"]
+    results = {(result.change, result.service): result for result in evaluate(cluster, cause, replicates=5)}
+    etcd = results["five control-plane nodes", "etcd"]
     assert etcd.was == pytest.approx(90.0, abs=3.0)
     assert etcd.would < 5.0
     low, mid, high = etcd.saved
@@ -27,34 +27,36 @@ def test_two_masters_away_stop_etcd_and_five_would_have_saved_it(cluster):
 
 
 def test_a_second_node_saves_the_chain_and_five_masters_do_not(cluster):
-    found = evaluate(cluster, caused(Fault.fail("worker-1", 20.0)), replicates=5)
-    assert {(one.change, one.service) for one in found} == {("two nodes of each chain", "solana")}
+    results = evaluate(cluster, caused(Fault.fail("worker-1", 20.0)), replicates=5)
+    assert {(result.change, result.service) for result in results} == {("two nodes of each chain", "solana")}
 
 
 def test_added_machines_do_not_bridge_a_partition(cluster):
-    (isolated,) = (one for one in candidates(cluster) if one.name == "worker-1 disconnected")
+    (isolated,) = (
+        candidate for candidate in candidates(cluster) if candidate.name == "worker-1 disconnected"
+    )
     assert "five control-plane nodes" not in {
-        one.change for one in evaluate(cluster, caused(isolated.fault), replicates=3)
+        result.change for result in evaluate(cluster, caused(isolated.fault), replicates=3)
     }
 
 
 def saved(found, change, service):
-    (one,) = (one for one in found if change in one.change and one.service == service)
-    return one.saved[1]
+    (result,) = (result for result in found if change in result.change and result.service == service)
+    return result.saved[1]
 
 
 def test_masters_in_three_zones_would_have_outlived_the_loss_of_their_one(cluster):
-    together = DIMENSIONS["zones"].change(cluster, "1")
-    cause = caused(Fault.fail(together.control_plane[0].zone, 20.0))
-    assert saved(evaluate(together, cause, replicates=5), "three zones", "etcd") > 90.0
+    single_zone = DIMENSIONS["zones"].change(cluster, "1")
+    cause = caused(Fault.fail(single_zone.control_plane[0].zone, 20.0))
+    assert saved(evaluate(single_zone, cause, replicates=5), "three zones", "etcd") > 90.0
 
 
 def test_a_restart_that_had_waited_for_the_one_before_would_have_kept_the_quorum(cluster):
     cause = caused(Fault.restart("master-2", 20.0), Fault.restart("master-3", 25.0))
     (etcd,) = (
-        one
-        for one in evaluate(cluster, cause, replicates=5)
-        if "postponed" in one.change and one.service == "etcd"
+        result
+        for result in evaluate(cluster, cause, replicates=5)
+        if "postponed" in result.change and result.service == "etcd"
     )
     assert "master-3" in etcd.change
     assert etcd.was > 10.0 and etcd.would == 0.0
@@ -62,10 +64,12 @@ def test_a_restart_that_had_waited_for_the_one_before_would_have_kept_the_quorum
 
 def test_an_alarm_saves_the_time_until_people_came_and_one_before_the_quota_saves_all(cluster):
     cause = caused(Fault.fill("etcd", 60.0, lasts=3000.0), watched=3600.0)
-    found = evaluate(cluster, cause, replicates=3, responded=60.0 + 2400.0)
-    assert saved(found, "5 min instead of 40 min", "etcd") == pytest.approx(2100.0)
-    assert saved(found, "80 %", "etcd") == pytest.approx(3000.0)
-    assert not any("5 min" in one.change for one in evaluate(cluster, cause, replicates=3, responded=3100.0))
+    results = evaluate(cluster, cause, replicates=3, responded=60.0 + 2400.0)
+    assert saved(results, "5 min instead of 40 min", "etcd") == pytest.approx(2100.0)
+    assert saved(results, "80 %", "etcd") == pytest.approx(3000.0)
+    assert not any(
+        "5 min" in result.change for result in evaluate(cluster, cause, replicates=3, responded=3100.0)
+    )
 
 
 def test_nothing_is_changed_by_another_design_where_nothing_failed(cluster):

@@ -1,4 +1,4 @@
-"""What saved files prove of each service, and what their first cause does on a design: never more than is known."""
+"""Tests of the downtime that logs alone prove, and of simulating their top cause on a spec."""
 
 from __future__ import annotations
 
@@ -47,28 +47,28 @@ FULL = alarm("03:00:00") + alarm("03:20:00", "disarmed")
 
 @pytest.fixture
 def read(tmp_path: Path) -> Read:
-    def of(log: str, topology: Topology | None = None) -> Gathered:
+    def analyse(log: str, topology: Topology | None = None) -> Gathered:
         (tmp_path / "etcd-master-1.log").write_text(log, encoding="utf-8")
         return gather([tmp_path / "etcd-master-1.log"], tmp_path / "night", topology=topology)
 
-    return of
+    return analyse
 
 
 def made(*findings: Finding, rows: tuple[Row, ...] = (), topology: Topology | None = None) -> Incident:
-    """An hour of files with these facts, read with a design."""
+    """Return a one-hour incident with a spec and these findings."""
     hour = Timeline("observed", 3600.0, epoch=0.0)
     about = {"asked": {"designed": True}}
     return Incident("night", topology or reference(), hour, rows, about=about, findings=findings)
 
 
 def fact(kind: str, of: str, start: float, end: float | None, state: State | None = State.DOWN) -> Finding:
-    """A fact whose ends are known to a second."""
+    """Return a finding whose start and end are known to within 1 s."""
     until = None if end is None else (end - 1, end + 1)
     return Finding(kind, of, f"{kind} of {of}", (start - 1, start + 1), until, state, ("a.log:1",))
 
 
 def hit(incident: Incident) -> dict[str, Impact]:
-    return {one.service: one for one in impacts(incident)}
+    return {impact.service: impact for impact in impacts(incident)}
 
 
 def measured(impact: Impact) -> tuple[int | None, bool]:
@@ -78,19 +78,22 @@ def measured(impact: Impact) -> tuple[int | None, bool]:
 
 
 def said(read: Gathered) -> dict[str, tuple[str, ...]]:
-    blocks = (block for one in log_report(read.incident, read.known).sections for block in one.blocks)
-    return {one.text: one.evidence for one in blocks if isinstance(one, Statement)}
+    blocks = (block for section in log_report(read.incident, read.known).sections for block in section.blocks)
+    return {block.text: block.evidence for block in blocks if isinstance(block, Statement)}
 
 
 def test_a_full_etcd_is_proven_from_alarm_to_disarming_and_silence_proves_nothing(
     read: Read, cluster
 ) -> None:
-    found = hit(read(FULL, cluster).incident)
-    assert measured(found["etcd"]) == (1200, False) and "46 %" in found["etcd"].share
-    assert all(spell.writes for spell in found["etcd"].spells)
-    assert found["etcd"].proof == ("etcd-master-1.log:1", "etcd-master-1.log:2")
-    assert measured(found["kubernetes-api"]) == (1200, False) and found["kubernetes-api"].through == "etcd"
-    assert found["vault"] == Impact("vault") and found["vault"].to_dict()["away"] is None
+    by_service = hit(read(FULL, cluster).incident)
+    assert measured(by_service["etcd"]) == (1200, False) and "46 %" in by_service["etcd"].share
+    assert all(period.writes for period in by_service["etcd"].spells)
+    assert by_service["etcd"].proof == ("etcd-master-1.log:1", "etcd-master-1.log:2")
+    assert (
+        measured(by_service["kubernetes-api"]) == (1200, False)
+        and by_service["kubernetes-api"].through == "etcd"
+    )
+    assert by_service["vault"] == Impact("vault") and by_service["vault"].to_dict()["away"] is None
 
 
 def test_the_time_between_two_alarms_is_no_outage(read: Read) -> None:
@@ -113,7 +116,8 @@ def test_two_lines_of_one_moment_give_no_length(read: Read) -> None:
 def test_outages_at_one_time_count_once_and_what_clocks_leave_open_not_at_all() -> None:
     spans = ((100, 200), (110, 190), (500, 510))
     assert (
-        hit(made(*(fact("election", "vault", *one, State.NO_LEADER) for one in spans)))["vault"].least == 106
+        hit(made(*(fact("election", "vault", *span, State.NO_LEADER) for span in spans)))["vault"].least
+        == 106
     )
     brief = hit(made(fact("election", "vault", 100, 101, State.NO_LEADER)))["vault"]
     assert measured(brief) == (None, False)
@@ -125,11 +129,11 @@ def test_a_lower_bound_is_not_rounded_up() -> None:
 
 
 def test_one_master_that_is_off_proves_no_outage_and_two_do_while_both_are() -> None:
-    one = fact("instance", "master-1", 100, 400)
-    other = fact("instance", "master-2", 300, None)
-    assert not hit(made(one))["etcd"].spells
-    assert hit(made(one, other))["etcd"].least == 98
-    assert not hit(made(one, fact("instance", "master-2", 500, None)))["etcd"].spells
+    first = fact("instance", "master-1", 100, 400)
+    second = fact("instance", "master-2", 300, None)
+    assert not hit(made(first))["etcd"].spells
+    assert hit(made(first, second))["etcd"].least == 98
+    assert not hit(made(first, fact("instance", "master-2", 500, None)))["etcd"].spells
 
 
 def test_one_sealed_server_and_one_node_of_two_are_not_their_service(cluster) -> None:
@@ -169,29 +173,39 @@ def test_the_simulation_starts_with_the_leader_before_the_fault_or_assumes_the_w
     slow = fact("slow-disk", "master-3", 100, 145)
     incident = made(slow)
     leaders = [[0, "etcd", "master-1"], [50, "etcd", "master-2"], [105, "etcd", "master-1"]]
-    played = staged(replace(incident, about={**incident.about, "leaders": leaders}), slow)
-    assert (played.scenario.initial, played.logged) == ({"etcd": "master-2", "vault": "master-3"}, {"etcd"})
+    simulation = staged(replace(incident, about={**incident.about, "leaders": leaders}), slow)
+    assert (simulation.scenario.initial, simulation.logged) == (
+        {"etcd": "master-2", "vault": "master-3"},
+        {"etcd"},
+    )
 
 
 def test_a_stalled_leader_has_a_counterfactual_that_is_not_an_action(read: Read, cluster: Topology) -> None:
     log = etcd("02:00:00", "starting member", **{"local-member-id": "1ad0c5b7a2d4c311"})
     log += etcd("02:00:05", "1ad0c5b7a2d4c311 became leader at term 2")
-    night = read(log + etcd("03:00:40", "slow fdatasync", took="40s"), cluster)
-    played = simulated(night.incident, night.known)
-    assert played.to_dict()["leaders_assumed"] == ["vault"]
-    (luck,) = (one for one in played.tried if one.chance and one.service == "etcd")
-    assert luck.was > luck.would == 0 and luck.change not in worthwhile(played.tried)
+    result = read(log + etcd("03:00:40", "slow fdatasync", took="40s"), cluster)
+    simulation = simulated(result.incident, result.known)
+    assert simulation.to_dict()["leaders_assumed"] == ["vault"]
+    (luck,) = (
+        counterfactual
+        for counterfactual in simulation.tried
+        if counterfactual.chance and counterfactual.service == "etcd"
+    )
+    assert luck.was > luck.would == 0 and luck.change not in worthwhile(simulation.tried)
 
 
 def test_an_instance_is_away_from_when_it_is_off_and_not_from_the_decision() -> None:
-    ended = fact("terminated-by-person", "master-1", 100, 160, None)
-    off = fact("instance", "master-1", 160, 460)
-    played = staged(made(ended, off), ended)
-    assert (played.zero + played.scenario.faults[0].at, played.scenario.faults[0].lasts) == (160, 300)
+    termination = fact("terminated-by-person", "master-1", 100, 160, None)
+    outage = fact("instance", "master-1", 160, 460)
+    simulation = staged(made(termination, outage), termination)
+    assert (simulation.zero + simulation.scenario.faults[0].at, simulation.scenario.faults[0].lasts) == (
+        160,
+        300,
+    )
 
 
 @pytest.mark.parametrize(
-    ("finding", "why"),
+    ("finding", "reason"),
     [
         (fact("rule-of-a-user", "master-1", 100, 200), "has no scenario"),
         (fact("misjoined", "master-1", 100, 200), "has no scenario"),
@@ -203,66 +217,71 @@ def test_an_instance_is_away_from_when_it_is_off_and_not_from_the_decision() -> 
         (Finding("nospace", "etcd", "full"), "start time"),
     ],
 )
-def test_what_is_not_known_is_said_and_not_guessed(finding: Finding, why: str) -> None:
-    with pytest.raises(NotPlayedError, match=why):
+def test_insufficient_evidence_is_not_simulated(finding: Finding, reason: str) -> None:
+    with pytest.raises(NotPlayedError, match=reason):
         staged(made(finding), finding)
 
 
 @pytest.mark.parametrize("component", ["master-3", "tron", "etcd", "master-3--worker-2", "nobody"])
 def test_every_fault_is_played_or_refused_and_never_on_a_machine_of_the_example(component: str) -> None:
-    for word in FAULTS:
-        one = fact(word, component, 100, 200)
+    for fault_id in FAULTS:
+        finding = fact(fault_id, component, 100, 200)
         try:
-            faults = staged(made(one), one).scenario.faults
+            faults = staged(made(finding), finding).scenario.faults
         except NotPlayedError:
             continue
-        struck = {
+        targets = {
             name for fault in faults for name in (*fault.targets, fault.machine, *(fault.groups or [()])[0])
         }
-        assert struck.isdisjoint({"master-1", "master-2", "worker-1"}), word
+        assert targets.isdisjoint({"master-1", "master-2", "worker-1"}), fault_id
 
 
 def test_without_a_design_nothing_is_simulated_and_the_page_says_how_to_give_one(read: Read) -> None:
-    told = said(read(FULL))
-    assert any("--spec SPEC" in text for text in told)
-    assert not {REPLAY, OTHERWISE} & {line for lines in told.values() for line in lines}
-    assert not any("tron" in text for text in told)
+    statements = said(read(FULL))
+    assert any("--spec SPEC" in text for text in statements)
+    assert not {REPLAY, OTHERWISE} & {line for lines in statements.values() for line in lines}
+    assert not any("tron" in text for text in statements)
 
 
 def test_with_a_design_the_page_has_prediction_saving_and_action_each_with_its_simulation(
     read, cluster
 ) -> None:
-    night = read(FULL, cluster)
-    page = log_report(night.incident, night.known)
-    of = {one.title: one.blocks for one in page.sections}
-    assert of["Impact"][2].rows[0] == ("etcd", "20 min", "20 min", "rejected writes for at least 20 min")
-    (later,) = of["Follow-up actions"]
-    assert "80 %" in later.rows[0][1] and "saves 20 min" in later.rows[0][2]
-    assert later.evidence[0] == (OTHERWISE,)
+    result = read(FULL, cluster)
+    page = log_report(result.incident, result.known)
+    blocks_by_title = {section.title: section.blocks for section in page.sections}
+    assert blocks_by_title["Impact"][2].rows[0] == (
+        "etcd",
+        "20 min",
+        "20 min",
+        "rejected writes for at least 20 min",
+    )
+    (follow_up,) = blocks_by_title["Follow-up actions"]
+    assert "80 %" in follow_up.rows[0][1] and "saves 20 min" in follow_up.rows[0][2]
+    assert follow_up.evidence[0] == (OTHERWISE,)
     assert f"### {REPLAY}" in markdown(page)
-    drawn = html(page, {})
-    assert set(re.findall(r'href="#([^"]+)"', drawn)) <= set(re.findall(r'id="([^"]+)"', drawn))
+    rendered = html(page, {})
+    assert set(re.findall(r'href="#([^"]+)"', rendered)) <= set(re.findall(r'id="([^"]+)"', rendered))
     assert set(page.places()) <= page.quotes.keys()
 
 
 def test_an_action_names_the_change_of_the_spec_and_what_it_saves() -> None:
     killed = fact("oom-kill", "tron", 100, 700)
     ranking = {"causes": [{"findings": [0], "probability": 0.9}]}
-    known = {
+    summary = {
         "ranking": ranking,
         "findings": [killed.to_dict()],
         "episode": None,
         "episodes": [],
         "background": [],
     }
-    known["capture"] = Capture().to_dict()
-    (action,) = shorter(simulated(made(killed), known))[1].blocks[0].rows
+    summary["capture"] = Capture().to_dict()
+    (action,) = shorter(simulated(made(killed), summary))[1].blocks[0].rows
     assert "'replicas: 2'" in action[1] and re.search(r"saves .* \(.* to .*\) of tron", action[2])
 
 
 def test_how_it_went_cites_what_lines_tell_and_says_what_they_do_not(read: Read) -> None:
-    told = said(read(FULL))
-    steps = {text.partition(":")[0]: (text, lines) for text, lines in told.items()}
+    statements = said(read(FULL))
+    steps = {text.partition(":")[0]: (text, lines) for text, lines in statements.items()}
     assert "03:20:00" in steps["Recovery"][0] and steps["Recovery"][1] == ("etcd-master-1.log:2",)
     assert steps["Most likely trigger"][1] and not steps["Detection"][1]
 

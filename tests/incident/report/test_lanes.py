@@ -1,4 +1,4 @@
-"""The axis of the lanes: order and lengths stay true, long stretches without news are left out."""
+"""Tests of the swimlane chart and its time axis, which skips long idle periods."""
 
 from __future__ import annotations
 
@@ -35,20 +35,20 @@ def test_old_evidence_does_not_squeeze_what_happened() -> None:
 
 @given(MOMENTS, MOMENTS)
 def test_what_was_earlier_stands_further_left(moments: list[float], around: list[float]) -> None:
-    places = [Axis(moments, around)(time) for time in sorted([*moments, *around])]
-    assert all(a <= b + 1e-9 for a, b in pairwise(places))
-    assert places[0] >= 0 and places[-1] <= 1 + 1e-9
+    positions = [Axis(moments, around)(time) for time in sorted([*moments, *around])]
+    assert all(a <= b + 1e-9 for a, b in pairwise(positions))
+    assert positions[0] >= 0 and positions[-1] <= 1 + 1e-9
 
 
 def test_many_changes_at_once_keep_their_links_and_do_not_fill_the_page() -> None:
     marks = tuple(Mark(n, f"change {n}", 5.0, 5.0, False, None) for n in range(1, 101))
-    drawn = lanes_drawn([Lane("changes", None, marks)])
-    assert drawn.count("<a ") == 100
-    assert drawn.count("<circle") == MOST_ROWS
+    svg = lanes_drawn([Lane("changes", None, marks)])
+    assert svg.count("<a ") == 100
+    assert svg.count("<circle") == MOST_ROWS
 
 
 def test_what_files_say_is_no_markup_in_the_picture() -> None:
     mark = Mark(1, '"><script>alert(1)</script>', 0.0, 60.0, True, State.DEGRADED)
-    drawn = lanes_drawn([Lane("<b>cp-1", (0.0, 60.0), (mark,))])
-    assert "<script" not in drawn and "<b>" not in drawn and '"">' not in drawn
-    assert "1 degraded →" in drawn
+    svg = lanes_drawn([Lane("<b>cp-1", (0.0, 60.0), (mark,))])
+    assert "<script" not in svg and "<b>" not in svg and '"">' not in svg
+    assert "1 degraded →" in svg

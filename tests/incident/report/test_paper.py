@@ -1,4 +1,4 @@
-"""The report on the first screen and on paper, in a real browser."""
+"""Tests of the report's screen and print layout in a real browser."""
 
 from __future__ import annotations
 
@@ -39,32 +39,36 @@ BROKEN_WORDS = """() => [...document.querySelectorAll(':is(td, th):not(.long)')]
 
 @pytest.fixture(scope="module")
 def browser() -> Iterator[Any]:
-    play = needs.package("playwright.sync_api", "playwright")
-    found = next(filter(None, map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))), None)
-    if found is None:
+    sync_api = needs.package("playwright.sync_api", "playwright")
+    executable = next(
+        filter(None, map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))), None
+    )
+    if executable is None:
         needs.skip("Chromium")
-    with play.sync_playwright() as started:
-        opened = started.chromium.launch(executable_path=found, args=["--no-sandbox", "--disable-gpu"])
-        yield opened
-        opened.close()
+    with sync_api.sync_playwright() as playwright:
+        chromium = playwright.chromium.launch(
+            executable_path=executable, args=["--no-sandbox", "--disable-gpu"]
+        )
+        yield chromium
+        chromium.close()
 
 
 @pytest.fixture(scope="module", params=["watched", "read from files"])
 def report(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory, cluster: Topology
 ) -> Path:
-    place = tmp_path_factory.mktemp("paper")
+    directory = tmp_path_factory.mktemp("paper")
     if request.param == "watched":
-        incident = of_watch(raw_folder(place), cluster, "night")
-        judged = post_mortem(incident, parameters=Parameters.embedded(), replicates=20)
-        return write_report(judged.report, tmp_path_factory.mktemp("out")).html
-    gather([saved(place / "saved")], place / "incident")
-    known = gathered_in(place / "incident")
-    assert known is not None
-    (place / "report.html").write_text(
-        render_log_report(place / "incident", known, place)[0], encoding="utf-8"
+        incident = of_watch(raw_folder(directory), cluster, "night")
+        result = post_mortem(incident, parameters=Parameters.embedded(), replicates=20)
+        return write_report(result.report, tmp_path_factory.mktemp("out")).html
+    gather([saved(directory / "saved")], directory / "incident")
+    summary = gathered_in(directory / "incident")
+    assert summary is not None
+    (directory / "report.html").write_text(
+        render_log_report(directory / "incident", summary, directory)[0], encoding="utf-8"
     )
-    return place / "report.html"
+    return directory / "report.html"
 
 
 @pytest.fixture
@@ -77,22 +81,22 @@ def shown(browser: Any, report: Path) -> Iterator[Any]:
 
 
 def test_what_it_cost_and_what_to_do_are_both_on_the_first_screen(shown: Any) -> None:
-    for theirs in (re.compile("error budget"), re.compile("bring back or|I/O load|unseal")):
-        box = shown.locator(".first :is(li, tr)", has_text=theirs).first.bounding_box()
+    for pattern in (re.compile("error budget"), re.compile("bring back or|I/O load|unseal")):
+        box = shown.locator(".first :is(li, tr)", has_text=pattern).first.bounding_box()
         assert box["y"] + box["height"] <= 800
 
 
 @pytest.mark.parametrize("paper", WIDTHS)
 def test_on_paper_nothing_is_cut_off_folded_away_or_to_be_clicked(shown: Any, paper: str) -> None:
-    folded = shown.locator("details table").first
-    assert not folded.is_visible()
+    collapsed = shown.locator("details table").first
+    assert not collapsed.is_visible()
     shown.emulate_media(media="print")
     shown.set_viewport_size({"width": WIDTHS[paper], "height": 1000})
-    assert folded.evaluate("table => table.checkVisibility()")
+    assert collapsed.evaluate("table => table.checkVisibility()")
     assert shown.evaluate("document.documentElement.scrollWidth") <= WIDTHS[paper]
     assert shown.evaluate(BROKEN_WORDS) == []
     assert not re.search(r"Drag over|^show$", shown.locator("main").inner_text(), re.M)
-    # A link is of use on paper where its words are the heading of what it leads to.
-    cited, printed = (set(shown.locator(what).all_inner_texts()) for what in (".ev a", "dt"))
+    # A printed link is useful only if its text matches the heading of its target.
+    cited, printed = (set(shown.locator(selector).all_inner_texts()) for selector in (".ev a", "dt"))
     assert cited and cited <= printed
     assert 2 <= len(re.findall(rb"/Type /Page\b", shown.pdf(format=paper))) <= 14

@@ -1,4 +1,4 @@
-"""The report: every sentence with its evidence, nothing that escapes its page, numbers with their spread."""
+"""Tests of the post-mortem report for a recording: sections, citations, escaping and uncertainty."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def files(judged, tmp_path_factory):
 
 
 class Parsed(HTMLParser):
-    """What a page has: tags, addresses it asks for, anchors, and links within it."""
+    """Collects the tags, ``src`` values, ids, links and alt texts of a page."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -79,32 +79,32 @@ class Parsed(HTMLParser):
 
 @pytest.fixture(scope="module")
 def page(files):
-    found = Parsed()
-    found.feed(files.html.read_text())
-    return found
+    inventory = Parsed()
+    inventory.feed(files.html.read_text())
+    return inventory
 
 
 def test_the_report_has_the_sections_that_readers_ask_for(judged):
-    assert [s.anchor for s in judged.report.sections] == [
+    assert [section.anchor for section in judged.report.sections] == [
         *("summary", "actions", "sequence", "impact", "states", "timeline", "causes", "ruled-out"),
         *("automation", "margin", "follow-up", "counterfactuals", "before", "events", "explorer", "limits"),
     ]
 
 
 def test_the_course_names_trigger_and_recovery_with_their_lines(judged):
-    (course,) = [one for one in judged.report.sections if one.anchor == "sequence"]
-    said = {block.text.partition(":")[0]: block for block in course.blocks}
+    (sequence,) = [section for section in judged.report.sections if section.anchor == "sequence"]
+    steps = {block.text.partition(":")[0]: block for block in sequence.blocks}
     assert (
-        "master-1 lost" in said["Trigger"].text and "master-1 (unreachable)" in said["What went badly"].text
+        "master-1 lost" in steps["Trigger"].text and "master-1 (unreachable)" in steps["What went badly"].text
     )
-    assert any(block.text.startswith("Near miss: etcd") for block in course.blocks)
-    assert all(block.evidence for word, block in said.items() if word != "Response")
+    assert any(block.text.startswith("Near miss: etcd") for block in sequence.blocks)
+    assert all(block.evidence for label, block in steps.items() if label != "Response")
 
 
 def test_the_page_asks_for_nothing_outside_itself(page):
     assert page.asked and all(source.startswith("data:image/png;base64,") for source in page.asked)
     assert all(link.startswith("#") for link in page.links)
-    assert page.tags.count("script") == 2 and "link" not in page.tags  # the lines, and what zooms into them
+    assert page.tags.count("script") == 2 and "link" not in page.tags  # the log data and its viewer
 
 
 def test_every_link_to_evidence_leads_to_the_line_itself(page, judged):
@@ -123,15 +123,17 @@ def test_what_people_typed_is_shown_and_not_obeyed(files):
 
 
 def test_a_hostile_place_of_evidence_is_text_in_markdown_too():
-    """Places with line breaks were written raw: five scripts ran in a page made of the Markdown."""
-    places = (
+    """A raw line break in a file name would allow script injection into the rendered Markdown."""
+    locations = (
         "x\n\n<script>alert(1)</script>\n:1",
         "javascript:alert(1):7",
         "a](http://evil)b:3",
         "y\x1b[31m:4",
     )
     page = Page(
-        "t", "s", (Section("one", (Statement("said", places), Table("c", ("a",), (("b",),), (places,)))),)
+        "t",
+        "s",
+        (Section("one", (Statement("said", locations), Table("c", ("a",), (("b",),), (locations,)))),),
     )
     text = markdown(page, {})
     assert not re.search(r"(?<!\\)<", text)
@@ -141,7 +143,6 @@ def test_a_hostile_place_of_evidence_is_text_in_markdown_too():
 
 
 def test_links_of_the_markdown_lead_from_where_it_stands_to_the_evidence(files):
-    """They were those of the incident's folder, wherever the report was written."""
     links = set(re.findall(r"(?<!\\)\]\(([^)#]+)#L\d+\)", files.markdown.read_text()))
     assert links and all((files.markdown.parent / link).is_file() for link in links)
 
@@ -153,19 +154,19 @@ def test_the_title_says_what_happened_and_the_first_sections_what_to_do(judged):
 
 
 def test_log_lines_that_say_the_same_are_one_row_with_first_and_last_line():
-    def line(number: int, second: float, text: str) -> Row:
+    def make_row(number: int, second: float, text: str) -> Row:
         return Row(second, second, "m", "m", "warning", text, "logs/etcd-m.log", number)
 
-    slow = [line(n, n * 0.5, f"apply request took too long, took {n}.557451881s") for n in range(1, 41)]
-    other = line(41, 5.0, "became leader")
-    again = line(42, 90.0, "apply request took too long, took 2.5s")
-    found = bursts(sorted([*slow, other, again], key=lambda row: row.time))
-    assert [one.text for one in found] == [
+    slow = [make_row(n, n * 0.5, f"apply request took too long, took {n}.557451881s") for n in range(1, 41)]
+    other = make_row(41, 5.0, "became leader")
+    later = make_row(42, 90.0, "apply request took too long, took 2.5s")
+    collapsed = bursts(sorted([*slow, other, later], key=lambda row: row.time))
+    assert [burst.text for burst in collapsed] == [
         "apply request took too long, took 1.55s (40 similar lines in 19.5 s)",
         "became leader",
         "apply request took too long, took 2.5s",
     ]
-    assert found[0].evidence == ("logs/etcd-m.log:1", "logs/etcd-m.log:40")
+    assert collapsed[0].evidence == ("logs/etcd-m.log:1", "logs/etcd-m.log:40")
 
 
 def test_changes_of_state_and_log_lines_are_apart(judged):
@@ -179,14 +180,16 @@ def test_changes_of_state_and_log_lines_are_apart(judged):
 def test_what_our_runs_did_before_the_watch_is_no_part_of_the_incident(judged):
     start = judged.incident.timeline.epoch
 
-    def step(second: float, text: str) -> Row:
+    def make_step(second: float, text: str) -> Row:
         return Row(
             start + second, start + second, "observer", "provision", "step", text, "logs/journal.json", 1
         )
 
-    told = replace(judged.incident, rows=(step(-300.0, "step aws/vpc done"), step(12.0, "step talos/x done")))
-    said = " ".join(block.text for block in sections.automation(told).blocks)
-    assert "talos/x" in said and "aws/vpc" not in said
+    incident = replace(
+        judged.incident, rows=(make_step(-300.0, "step aws/vpc done"), make_step(12.0, "step talos/x done"))
+    )
+    section_text = " ".join(block.text for block in sections.automation(incident).blocks)
+    assert "talos/x" in section_text and "aws/vpc" not in section_text
 
 
 def test_an_instant_is_not_known_to_microseconds():
@@ -202,14 +205,14 @@ def test_a_share_of_the_ranking_is_never_said_to_be_all_of_it(files):
 
 @pytest.mark.long
 def test_the_first_sign_is_one_that_the_cause_explains(cluster):
-    """A write that waited 0.7 s, eighteen seconds before the kill, was told as the first sign of it."""
+    """An unrelated slow write 18 s before the failure must not be reported as its first symptom."""
 
-    def slow(t: float) -> Answer:
+    def respond_to_write(t: float) -> Answer:
         return ("answered", {"endpoint": "master-2"}, 0.7 if 2 <= t < 2.6 else 0.02)
 
-    night = master_1_dies(at=20.0, end=40.0)
-    others = [s for s in night.items if s.probe != "kubernetes-api"]
-    samples = written(others, asked("kubernetes-api", "kubernetes-api", 40.0, slow), end=40.0)
+    recording = master_1_dies(at=20.0, end=40.0)
+    others = [sample for sample in recording.items if sample.probe != "kubernetes-api"]
+    samples = written(others, asked("kubernetes-api", "kubernetes-api", 40.0, respond_to_write), end=40.0)
     result = post_mortem(
         from_samples(samples, cluster, "night"), parameters=Parameters.embedded(), replicates=40
     )
@@ -217,7 +220,7 @@ def test_the_first_sign_is_one_that_the_cause_explains(cluster):
     assert result.explanation.first_deviation is not None
     first = result.explanation.first_sign
     assert first is not None and first.start == pytest.approx(20.0, abs=1.0)
-    assert [i.component for i in result.explanation.unexplained] == ["kubernetes-api"]
+    assert [interval.component for interval in result.explanation.unexplained] == ["kubernetes-api"]
     cited = {block.evidence: block.text for block in result.report.sections[0].blocks}
     assert "kubernetes-api" in cited[result.explanation.unexplained[0].evidence]
 
@@ -247,8 +250,8 @@ def test_markdown_tables_have_as_many_cells_in_each_row_as_headings(files):
 def test_the_cause_is_named_with_what_cannot_be_told_from_it(judged, files):
     text = files.markdown.read_text()
     assert judged.explanation.best.name == "master-1 lost"
-    known = judged.explanation.candidates - 1
-    assert re.search(rf"\b{known}\b.*master-1 lost.*us-east-1a lost", text)
+    candidate_count = judged.explanation.candidates - 1
+    assert re.search(rf"\b{candidate_count}\b.*master-1 lost.*us-east-1a lost", text)
 
 
 def test_what_could_not_be_collected_is_said(files):
@@ -256,7 +259,11 @@ def test_what_could_not_be_collected_is_said(files):
 
 
 def test_what_would_have_been_is_simulated(judged):
-    (other,) = (one for one in judged.report.tried if one.chance and one.service == "etcd")
+    (other,) = (
+        counterfactual
+        for counterfactual in judged.report.tried
+        if counterfactual.chance and counterfactual.service == "etcd"
+    )
     assert other.was > other.would == 0
     assert "master-1" in other.change and other.change in markdown(judged.report)
 
@@ -264,18 +271,24 @@ def test_what_would_have_been_is_simulated(judged):
 def test_the_margin_counts_the_time_one_failure_from_losing_the_quorum(cluster):
     end = 100.0
 
-    def lane(name: str, *away: tuple[float, float]) -> list[Interval]:
-        found = []
+    def make_intervals(name: str, *away: tuple[float, float]) -> list[Interval]:
+        intervals = []
         at = 0.0
         for start, stop in away:
-            found += [Interval(name, State.UP, at, start), Interval(name, State.UNREACHABLE, start, stop)]
+            intervals += [Interval(name, State.UP, at, start), Interval(name, State.UNREACHABLE, start, stop)]
             at = stop
-        return [*found, Interval(name, State.UP, at, end)]
+        return [*intervals, Interval(name, State.UP, at, end)]
 
     timeline = Timeline(
-        "observed", end, (*lane("master-1", (10, 40)), *lane("master-2", (30, 35)), *lane("master-3"))
+        "observed",
+        end,
+        (
+            *make_intervals("master-1", (10, 40)),
+            *make_intervals("master-2", (30, 35)),
+            *make_intervals("master-3"),
+        ),
     )
-    spare = {m.spare: m for m in margins(cluster, timeline) if m.group == "etcd"}
+    spare = {margin.spare: margin for margin in margins(cluster, timeline) if margin.group == "etcd"}
     assert spare[1].seconds == pytest.approx(70.0)
     assert spare[0].seconds == pytest.approx(25.0)
     assert spare[-1].stretches == ((30, 35),)
@@ -295,35 +308,35 @@ def test_the_explanation_stays_with_the_incident(judged):
 def test_an_incident_of_the_embedded_cluster_is_judged_by_its_own_parameters(judged, tmp_path):
     folder = tmp_path / "kept"
     replace(judged.incident, about={"profile": "embedded"}, folder=None).save(folder)
-    again = post_mortem(folder, replicates=60)
-    assert again.replay.outages == judged.replay.outages
-    assert again.to_dict()["causes"][0]["name"] == "master-1 lost"
+    reloaded = post_mortem(folder, replicates=60)
+    assert reloaded.replay.outages == judged.replay.outages
+    assert reloaded.to_dict()["causes"][0]["name"] == "master-1 lost"
 
 
 def test_programs_get_the_causes_in_the_words_of_the_vocabulary(judged):
-    told = judged.to_dict()
-    first = told["causes"][0]
+    document = judged.to_dict()
+    first = document["causes"][0]
     assert (first["kind"], first["components"]) == ("machine-lost", ["master-1"])
     assert first["chain"][0]["caused_by"] is None and len(first["chain"]) > 2
     assert first["for"][0]["file"] == "samples.jsonl" and first["for"][0]["line"] > 0
-    every = [
-        *(cause["probability"] for cause in told["causes"]),
-        told["none_of_these"],
-        told["nothing_failed"],
+    probabilities = [
+        *(cause["probability"] for cause in document["causes"]),
+        document["none_of_these"],
+        document["nothing_failed"],
     ]
-    assert math.isclose(sum(every), 1.0)
-    assert told["advice"][0]["never"] == FAULTS["machine-lost"].advice.never != ""
+    assert math.isclose(sum(probabilities), 1.0)
+    assert document["advice"][0]["never"] == FAULTS["machine-lost"].advice.never != ""
 
 
 def test_every_candidate_has_its_row_in_the_vocabulary(cluster):
-    kinds = {kind_of(one.fault, cluster) for one in candidates(cluster) if one.fault}
+    kinds = {kind_of(candidate.fault, cluster) for candidate in candidates(cluster) if candidate.fault}
     assert kinds <= FAULTS.keys() and len(kinds) == 26
 
 
 def test_a_service_that_nobody_could_see_is_not_said_to_have_been_there():
-    nothing = Estimate.of([0.0, 0.0], method="by hand")
+    no_downtime = Estimate.of([0.0, 0.0], method="by hand")
     outages = [
-        Outage(name, nothing, 0.0, 0.0, 0.0, unseen, True)
+        Outage(name, no_downtime, 0.0, 0.0, 0.0, unseen, True)
         for name, unseen in (("vault", 40.2), ("tron", 0.5))
     ]
     unobserved, available = outage_lines(outages)
@@ -333,25 +346,28 @@ def test_a_service_that_nobody_could_see_is_not_said_to_have_been_there():
 
 def test_a_line_cites_the_simulation_where_it_compares_whatever_its_service_is_called():
     outages = [Outage("expected", Estimate.of([9.0, 9.0], method="by hand"), 9.0, 9.0, 0.0, 0.0, True)]
-    assert [outage_lines(outages, foreseen=known)[0].compared for known in (True, False)] == [True, False]
+    assert [outage_lines(outages, foreseen=predicted)[0].compared for predicted in (True, False)] == [
+        True,
+        False,
+    ]
 
 
 def test_the_summary_has_the_error_budget_and_says_whether_it_is_over(judged):
-    said = [block.text for block in judged.report.sections[0].blocks]
+    texts = [block.text for block in judged.report.sections[0].blocks]
     assert any(
-        text.startswith("vault: unavailable") and "% of a month's error budget" in text for text in said
+        text.startswith("vault: unavailable") and "% of a month's error budget" in text for text in texts
     )
-    assert any(text.startswith("Ongoing") and "master-1 unreachable" in text for text in said)
+    assert any(text.startswith("Ongoing") and "master-1 unreachable" in text for text in texts)
 
 
 def test_the_chain_goes_from_the_cause_to_what_came_of_it(judged):
-    (chain,) = [one for one in judged.report.sections[2].blocks if one.text.startswith("Chain")]
+    (chain,) = [block for block in judged.report.sections[2].blocks if block.text.startswith("Chain")]
     assert chain.text.startswith("Chain: master-1 lost → ") and "vault" in chain.text
 
 
 def test_numbers_and_proposals_cite_a_line_or_a_simulation_that_is_described(judged, files):
     blocks = [block for section in judged.report.sections for block in section.blocks]
-    for table in (one for one in blocks if isinstance(one, Table) and one.rows):
+    for table in (block for block in blocks if isinstance(block, Table) and block.rows):
         assert table.source or (table.evidence and all(table.evidence)), table.caption
     assert set(judged.report.places()) <= judged.report.quotes.keys()
     assert "60 replicates, seed 0" in judged.report.quotes[REPLAY]
@@ -359,20 +375,20 @@ def test_numbers_and_proposals_cite_a_line_or_a_simulation_that_is_described(jud
 
 
 def test_a_change_is_proposed_by_its_place_in_the_spec_where_it_saves_more_than_by_chance(judged):
-    tried = (
+    counterfactuals = (
         Counterfactual(CHANGES[0][0], "etcd", 60.0, 2.0, (50.0, 58.0, 59.0)),
         Counterfactual(CHANGES[3][0], "vault", 9.0, 7.0, (-4.0, 2.0, 8.0)),
     )
-    found = actions(judged.incident, judged.explanation, (), tried)
-    (one,) = [action for action in found if action.why.startswith("in this incident")]
-    assert "role: control-plane" in one.text and "saves 58 s (50 s to 59 s) of etcd" in one.why
+    proposed = actions(judged.incident, judged.explanation, (), counterfactuals)
+    (proposal,) = [action for action in proposed if action.why.startswith("in this incident")]
+    assert "role: control-plane" in proposal.text and "saves 58 s (50 s to 59 s) of etcd" in proposal.why
     assert IN_THE_SPEC.keys() == dict(CHANGES).keys()
 
 
 def test_a_pod_is_away_through_the_cluster_only_while_its_machine_answers(cluster):
-    silent = [Interval(name, State.UNREACHABLE, 0.0, 9.0) for name in ("solana", "ethereum", "worker-2")]
-    seen = Timeline("observed", 9.0, (*silent, Interval("worker-1", State.UP, 0.0, 9.0)))
-    assert through_the_cluster(seen, cluster) == ["solana"]
+    unreachable = [Interval(name, State.UNREACHABLE, 0.0, 9.0) for name in ("solana", "ethereum", "worker-2")]
+    timeline = Timeline("observed", 9.0, (*unreachable, Interval("worker-1", State.UP, 0.0, 9.0)))
+    assert through_the_cluster(timeline, cluster) == ["solana"]
 
 
 @pytest.mark.parametrize(
@@ -380,6 +396,6 @@ def test_a_pod_is_away_through_the_cluster_only_while_its_machine_answers(cluste
     [("large packets to worker-1", State.DOWN, False), ("boot of worker-1", State.BOOTING, True)],
 )
 def test_it_is_not_over_while_a_single_part_is_not_well(part: str, state: State, over: bool) -> None:
-    well = (Interval("worker-1", State.UP, 0.0, 60.0),)
-    seen = Timeline("observed", 60.0, well, parts=(Interval(part, state, 20.0, 60.0),))
-    assert _at_the_end(seen).text.startswith("Resolved") is over
+    healthy = (Interval("worker-1", State.UP, 0.0, 60.0),)
+    timeline = Timeline("observed", 60.0, healthy, parts=(Interval(part, state, 20.0, 60.0),))
+    assert _at_the_end(timeline).text.startswith("Resolved") is over

@@ -1,4 +1,4 @@
-"""Disks that are full, broken or slow, machines that stand still, and the last words of programs."""
+"""Tests of findings for full, broken or slow disks, kernel stalls and program crashes."""
 
 from __future__ import annotations
 
@@ -49,15 +49,17 @@ def test_a_full_disk_is_told_of_whoever_writes_to_it() -> None:
 
 
 def test_a_damaged_database_is_told_from_a_program_that_just_ended() -> None:
-    place = "core/src/validator.rs:599:9"
-    damaged = f"thread 'main' panicked at 'Failed to open ledger: Corruption: SST file is ahead', {place}\n"
+    location = "core/src/validator.rs:599:9"
+    damaged = (
+        f"thread 'main' panicked at 'Failed to open ledger: Corruption: SST file is ahead', {location}\n"
+    )
     (finding,) = found([faults("damaged-chain", "bad-snapshot"), faults("ended")], {"agave.log": damaged})
     assert finding.fault == "damaged-chain"
-    (ended,) = found(
+    (crash,) = found(
         [faults("damaged-chain", "bad-snapshot"), faults("ended")],
-        {"agave.log": f"thread 'main' panicked at 'no port', {place}\n"},
+        {"agave.log": f"thread 'main' panicked at 'no port', {location}\n"},
     )
-    assert (ended.fault, "no port" in ended.text) == ("ended", True)
+    assert (crash.fault, "no port" in crash.text) == ("ended", True)
 
 
 def test_a_validator_with_another_state_and_one_that_runs_twice() -> None:

@@ -1,4 +1,4 @@
-"""Who ended an instance of AWS, and why: its group, a person, AWS, or nobody that the evidence names."""
+"""Tests of the EC2 detectors: shutdown attribution, replacements, status checks and launch failures."""
 
 from __future__ import annotations
 
@@ -32,10 +32,10 @@ def activity(cause: str, instance: str = OLD, did: str = "Terminating", minute: 
 
 
 def call(actor: str | None, event: str = "TerminateInstances") -> dict[str, Any]:
-    who = {"type": "IAMUser", "userName": actor} if actor else {"invokedBy": "autoscaling.amazonaws.com"}
-    asked = {"instancesSet": {"items": [{"instanceId": OLD}]}}
+    identity = {"type": "IAMUser", "userName": actor} if actor else {"invokedBy": "autoscaling.amazonaws.com"}
+    parameters = {"instancesSet": {"items": [{"instanceId": OLD}]}}
     record = {"eventTime": "2026-05-02T03:00:06Z", "eventSource": "ec2.amazonaws.com", "eventName": event}
-    return {**record, "userIdentity": who, "requestParameters": asked}
+    return {**record, "userIdentity": identity, "requestParameters": parameters}
 
 
 def seen(state: str, minute: int = 1) -> dict[str, Any]:
@@ -51,12 +51,14 @@ def files(*items: dict[str, Any], **more: str) -> dict[str, str]:
 
 def test_a_group_ends_a_healthy_machine_to_balance_its_zones() -> None:
     launch = activity("an instance was started.", NEW, "Launching a new")
-    end, off = found(instances.ended, files(activity(BALANCE), launch, call(None), seen("terminated")))
-    assert (end.kind, end.component) == ("terminated-by-asg", "north")
-    assert mentions(end, "AutoScaling", "terminated", "north", "03:00:05Z", "rebalance", "masters")
-    assert mentions(end, "healthy", "03:01:30Z")
-    assert end.text.endswith(NEW)
-    assert (off.component, off.state, off.end) == ("north", State.DOWN, None)
+    shutdown, outage = found(
+        instances.ended, files(activity(BALANCE), launch, call(None), seen("terminated"))
+    )
+    assert (shutdown.kind, shutdown.component) == ("terminated-by-asg", "north")
+    assert mentions(shutdown, "AutoScaling", "terminated", "north", "03:00:05Z", "rebalance", "masters")
+    assert mentions(shutdown, "healthy", "03:01:30Z")
+    assert shutdown.text.endswith(NEW)
+    assert (outage.component, outage.state, outage.end) == ("north", State.DOWN, None)
 
 
 def test_the_new_machine_is_no_member_until_somebody_adds_it() -> None:
@@ -67,34 +69,39 @@ def test_the_new_machine_is_no_member_until_somebody_adds_it() -> None:
         "msg": "lost TCP streaming connection with remote peer",
     }
     log = json.dumps({**lost, "remote-peer-id": "2bf21d07e5a84c22"})
-    end, _ = found(instances.ended, files(activity(BALANCE), launch, seen("terminated"), etcd=log))
-    assert mentions(end, "etcd", "voter")
-    assert mentions(end, NEW, "not", "etcd")
+    shutdown, _ = found(instances.ended, files(activity(BALANCE), launch, seen("terminated"), etcd=log))
+    assert mentions(shutdown, "etcd", "voter")
+    assert mentions(shutdown, NEW, "not", "etcd")
 
 
 def test_a_machine_that_failed_its_check_was_not_healthy() -> None:
-    end, _ = found(instances.ended, files(activity(CHECK)))
-    assert mentions(end, "AutoScaling", "north", "03:00:05Z", "health check") and "healthy" not in end.text
+    shutdown, _ = found(instances.ended, files(activity(CHECK)))
+    assert (
+        mentions(shutdown, "AutoScaling", "north", "03:00:05Z", "health check")
+        and "healthy" not in shutdown.text
+    )
 
 
 @pytest.mark.parametrize(
     "items", [(call("ada"),), (call("ada"), activity(STOPPED, minute=1), seen("terminated"))]
 )
 def test_a_group_that_finds_an_instance_gone_did_not_end_it(items: tuple[dict[str, Any], ...]) -> None:
-    end, _ = found(instances.ended, files(*items))
-    assert end.kind == "terminated-by-person"
-    assert mentions(end, "ada", "north", "TerminateInstances", "03:00:06Z")
+    shutdown, _ = found(instances.ended, files(*items))
+    assert shutdown.kind == "terminated-by-person"
+    assert mentions(shutdown, "ada", "north", "TerminateInstances", "03:00:06Z")
 
 
 def test_who_ended_an_instance_may_not_be_known() -> None:
-    end, _ = found(instances.ended, files(seen("terminated")))
-    assert end.kind == "instance" and mentions(end, "north", "terminated")
+    shutdown, _ = found(instances.ended, files(seen("terminated")))
+    assert shutdown.kind == "instance" and mentions(shutdown, "north", "terminated")
 
 
 def test_a_stopped_instance_comes_back() -> None:
-    _, off = found(instances.ended, files(call("ada", "StopInstances"), seen("stopped"), seen("running", 5)))
-    assert off.end is not None
-    assert mentions(off, "north", "stopped")
+    _, outage = found(
+        instances.ended, files(call("ada", "StopInstances"), seen("stopped"), seen("running", 5))
+    )
+    assert outage.end is not None
+    assert mentions(outage, "north", "stopped")
 
 
 def test_an_instance_that_was_only_launched_did_not_end() -> None:
@@ -107,7 +114,8 @@ def test_one_new_instance_takes_the_place_of_one_old_one() -> None:
     third = "i-0aaaaaaaaaaaaaaaa"
     launch = activity("an instance was started.", NEW, "Launching a new")
     texts = [
-        one.text for one in found(instances.ended, files(activity(BALANCE), activity(BALANCE, third), launch))
+        finding.text
+        for finding in found(instances.ended, files(activity(BALANCE), activity(BALANCE, third), launch))
     ]
     assert sum(NEW in text for text in texts) == 1
 
@@ -119,8 +127,8 @@ def announced(kind: str, **detail: str) -> dict[str, Any]:
 
 def test_a_spot_instance_that_was_taken_back_was_ended_by_aws() -> None:
     warning = announced("EC2 Spot Instance Interruption Warning", instance_action="terminate")
-    end, _ = found(instances.ended, files(warning, seen("shutting-down")))
-    assert end.kind == "terminated-by-aws" and mentions(end, "Spot")
+    shutdown, _ = found(instances.ended, files(warning, seen("shutting-down")))
+    assert shutdown.kind == "terminated-by-aws" and mentions(shutdown, "Spot")
 
 
 def test_an_instance_on_a_broken_host_is_told_before_it_ends() -> None:
@@ -128,24 +136,29 @@ def test_an_instance_on_a_broken_host_is_told_before_it_ends() -> None:
         "Status": "impaired",
         "Details": [{"ImpairedSince": "2026-05-02T03:00:00Z", "Status": "failed"}],
     }
-    plan = {
+    scheduled_event = {
         "Code": "instance-retirement",
         "Description": "degraded hardware",
         "NotBefore": "2026-05-09T03:00:00Z",
     }
-    status = {"InstanceId": OLD, "SystemStatus": failed, "InstanceStatus": {"Status": "ok"}, "Events": [plan]}
+    status = {
+        "InstanceId": OLD,
+        "SystemStatus": failed,
+        "InstanceStatus": {"Status": "ok"},
+        "Events": [scheduled_event],
+    }
     (finding,) = found(instances.impaired, files({"InstanceStatuses": [status]}))
     assert finding.fault == "instance-impaired"
     assert mentions(finding, "SystemStatus", "instance-retirement")
-    well = {**status, "SystemStatus": {"Status": "ok"}, "Events": []}
-    assert not found(instances.impaired, files({"InstanceStatuses": [well]}))
+    healthy = {**status, "SystemStatus": {"Status": "ok"}, "Events": []}
+    assert not found(instances.impaired, files({"InstanceStatuses": [healthy]}))
 
 
 def test_an_instance_that_aws_does_not_start_was_ended_by_nobody() -> None:
-    why = "Termination Reason: Client.InternalError: Client error on launch"
-    tried = activity("an instance was started.", NEW, "Launching a new")
-    tried |= {"StatusCode": "Cancelled", "StatusMessage": why}
-    (finding,) = found([instances.refused, instances.ended], files(tried))
+    reason = "Termination Reason: Client.InternalError: Client error on launch"
+    launch = activity("an instance was started.", NEW, "Launching a new")
+    launch |= {"StatusCode": "Cancelled", "StatusMessage": reason}
+    (finding,) = found([instances.refused, instances.ended], files(launch))
     assert mentions(finding, "masters", "once", "Client.InternalError")
 
 

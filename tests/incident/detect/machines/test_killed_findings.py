@@ -1,4 +1,4 @@
-"""Processes that somebody killed; and those of which the kernel or a boot says more."""
+"""Tests of the detector for unexplained SIGKILLs."""
 
 from __future__ import annotations
 
@@ -15,17 +15,21 @@ KILLED = (
 
 
 def killed(files: dict[str, str]) -> list[tuple[str, str]]:
-    return [(one.component, one.text) for one in findings(evidence(files)) if one.fault == "killed"]
+    return [
+        (finding.component, finding.text)
+        for finding in findings(evidence(files))
+        if finding.fault == "killed"
+    ]
 
 
 def pod(**ended: str) -> dict[str, str]:
     status = {"name": "geth", "lastState": {"terminated": {"exitCode": 137, "reason": "Error", **ended}}}
-    said = {
+    manifest = {
         "metadata": {"name": "geth-0"},
         "spec": {"nodeName": "w-1"},
         "status": {"containerStatuses": [status]},
     }
-    return {"pod.json": json.dumps({"apiVersion": "v1", "kind": "Pod", **said})}
+    return {"pod.json": json.dumps({"apiVersion": "v1", "kind": "Pod", **manifest})}
 
 
 def test_a_service_that_got_sigkill_was_killed() -> None:

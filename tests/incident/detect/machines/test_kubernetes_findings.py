@@ -1,4 +1,4 @@
-"""Nodes that were deleted, API servers that are away; and what only looks like it."""
+"""Tests of findings for deleted Nodes, failing API servers and kubelet errors."""
 
 from __future__ import annotations
 
@@ -40,8 +40,8 @@ REGISTERED = row(10, "change", reason="RegisteredNode", object="Node")
 
 
 def test_a_node_that_a_controller_deleted_is_not_lost() -> None:
-    late = replace(row(90, "state", actor="kubelet", node="m-2"), severity="error")
-    (finding,) = nodes.node_deleted(seen(REGISTERED, DELETED, late))
+    kubelet_error = replace(row(90, "state", actor="kubelet", node="m-2"), severity="error")
+    (finding,) = nodes.node_deleted(seen(REGISTERED, DELETED, kubelet_error))
     assert finding.kind == "deleted-by-controller"
     assert mentions(finding, CONTROLLER, "verb delete", "2 s")
     assert mentions(finding, "kubelet", "running", "cannot find")
@@ -92,12 +92,12 @@ def test_one_api_server_of_several_is_told_only_where_another_is_heard_of() -> N
 
 
 def test_a_kubelet_that_is_heard_again_within_the_grace_was_not_lost() -> None:
-    def failed(second: float) -> Row:
+    def make_lease_error(second: float) -> Row:
         return replace(row(second, "lease", "w-1", "kubelet"), severity="error")
 
-    (finding,) = nodes.cut_off(seen(*map(failed, range(10, 911, 60)), failed(9000)))
+    (finding,) = nodes.cut_off(seen(*map(make_lease_error, range(10, 911, 60)), make_lease_error(9000)))
     assert mentions(finding, "w-1", "lease", "15 min")
-    assert not list(nodes.cut_off(seen(failed(10), failed(20))))
+    assert not list(nodes.cut_off(seen(make_lease_error(10), make_lease_error(20))))
 
 
 def test_two_stray_errors_are_no_outage_that_lasts_from_one_to_the_other() -> None:
@@ -106,32 +106,32 @@ def test_two_stray_errors_are_no_outage_that_lasts_from_one_to_the_other() -> No
 
 
 def test_conditions_that_were_copied_without_their_node_tell_of_it_all_the_same() -> None:
-    def stands(what: str, state: str, why: str) -> str:
+    def make_condition(what: str, state: str, why: str) -> str:
         return f"  {what}   {state}   Sat, 02 May 2026 03:04:05 +0000   Sat, 02 May 2026 03:00:00 +0000   {why}\n"
 
-    well = "Conditions:\n" + stands(
+    healthy = "Conditions:\n" + make_condition(
         "DiskPressure", "False", "KubeletHasNoDiskPressure   kubelet has no disk pressure"
     )
-    down = stands("Ready", "False", "KubeletNotReady   container runtime is down")
-    (finding,) = found(faults("runtime-hangs"), {"node.txt": well + down})
+    down = make_condition("Ready", "False", "KubeletNotReady   container runtime is down")
+    (finding,) = found(faults("runtime-hangs"), {"node.txt": healthy + down})
     assert finding.component == "a machine" and mentions(finding, "container runtime is down")
-    assert not found(faults("runtime-hangs"), {"node.txt": well})
+    assert not found(faults("runtime-hangs"), {"node.txt": healthy})
 
 
 def test_a_line_of_the_kubelet_whose_time_was_cut_out_says_the_same() -> None:
-    said = "eviction manager: must evict pod(s) to reclaim ephemeral-storage"
-    cut = f"kubelet[7]: I0502 eviction_manager.go:340] {said}\n"
-    (finding,) = found(faults("evicted"), {"journal.txt": cut})
+    message = "eviction manager: must evict pod(s) to reclaim ephemeral-storage"
+    log = f"kubelet[7]: I0502 eviction_manager.go:340] {message}\n"
+    (finding,) = found(faults("evicted"), {"journal.txt": log})
     assert mentions(finding, "ephemeral-storage")
 
 
 def test_a_runtime_that_says_nothing_for_long_is_no_start_any_more() -> None:
     skips = 'E0502 03:{:02}:05.000000 7 kubelet.go:2406] "Skipping pod synchronization" err="{}"\n'
-    why = "container runtime status check may not have completed yet"
-    said = [skips.format(minute, why) for minute in range(10)]
-    (finding,) = found(faults("runtime-hangs"), {"kubelet.log": "".join(said)})
+    reason = "container runtime status check may not have completed yet"
+    lines = [skips.format(minute, reason) for minute in range(10)]
+    (finding,) = found(faults("runtime-hangs"), {"kubelet.log": "".join(lines)})
     assert round(finding.last[0] - finding.start[0]) == 540
-    assert not found(faults("runtime-hangs"), {"kubelet.log": said[0] + said[9]}), "it was started twice"
+    assert not found(faults("runtime-hangs"), {"kubelet.log": lines[0] + lines[9]}), "it was started twice"
 
 
 def test_a_node_that_frees_what_it_can_runs_low() -> None:
@@ -143,10 +143,10 @@ def test_a_node_that_frees_what_it_can_runs_low() -> None:
 
 
 def test_who_shows_no_certificate_that_the_api_takes_is_a_stranger_to_it() -> None:
-    why = 'nodes is forbidden: User "system:anonymous" cannot create resource "nodes"'
+    reason = 'nodes is forbidden: User "system:anonymous" cannot create resource "nodes"'
     line = "E0502 03:04:05.000000 7 kubelet_node_status.go:94] Unable to register node with API server: {}\n"
-    (finding,) = found(faults("unknown-client"), {"kubelet.log": line.format(why)})
+    (finding,) = found(faults("unknown-client"), {"kubelet.log": line.format(reason)})
     assert (finding.component, finding.fault) == ("a machine", "unknown-client")
     assert not found(
-        faults("unknown-client"), {"kubelet.log": line.format(why.replace("system:anonymous", "ann"))}
+        faults("unknown-client"), {"kubelet.log": line.format(reason.replace("system:anonymous", "ann"))}
     )

@@ -1,4 +1,4 @@
-"""Who killed a process, and which pair of the mesh has no tunnel; beside each fact what looks like it."""
+"""Tests of findings for Talos services, the Talos OOM controller, KubeSpan tunnels and kernel errors."""
 
 from __future__ import annotations
 
@@ -40,19 +40,17 @@ def service(second: int, text: str) -> str:
 
 
 def test_a_service_that_ends_again_and_again_is_told_once() -> None:
-    ran = "".join(
-        service(10 * turn, f"(Running): Started task cri (PID {turn + 1}) for container cri")
+    log = "".join(
+        service(10 * attempt, f"(Running): Started task cri (PID {attempt + 1}) for container cri")
         + service(
-            10 * turn + 5, "(Waiting): Runner Containerd(cri) exited without error, going to restart it"
+            10 * attempt + 5, "(Waiting): Runner Containerd(cri) exited without error, going to restart it"
         )
-        for turn in range(4)
+        for attempt in range(4)
     )
-    (finding,) = found(talos.restarted, {"paste.txt": ran})
+    (finding,) = found(talos.restarted, {"paste.txt": log})
     assert mentions(finding, "cri", "192.0.2.1", "4 times", "35 s", "4 times")
-    assert found(talos.restarted, {"paste.txt": ran[: len(ran) // 2]}), (
-        "it ended twice without being asked to"
-    )
-    assert not found(talos.restarted, {"paste.txt": ran[: len(ran) // 4]})
+    assert found(talos.restarted, {"paste.txt": log[: len(log) // 2]}), "two unexpected exits are enough"
+    assert not found(talos.restarted, {"paste.txt": log[: len(log) // 4]})
 
 
 def peer(node: str, label: str, state: str, endpoint: str, shaken: str = "0001-01-01T00:00:00Z") -> str:
@@ -114,18 +112,18 @@ def test_a_machine_without_any_tunnel_is_no_matter_of_pairs() -> None:
 def test_two_sites_without_a_tunnel_between_them_are_one_fact_and_one_tunnel_refutes_it(
     cluster: Topology,
 ) -> None:
-    def told(*still_up: str) -> set[tuple[str, str]]:
+    def detect_outages(*still_up: str) -> set[tuple[str, str]]:
         statuses = (
             peer(a.name, b.name, "up", f"{b.address}:51820", SHAKEN)
             if a.site == b.site or {a.name, b.name} == set(still_up)
             else peer(a.name, b.name, "down", f"{b.address}:51820")
             for a, b in permutations(cluster.machines, 2)
         )
-        facts = found(mesh.pair_down, {"peers.yaml": "---\n".join(statuses)}, cluster)
-        return {(one.component, one.fault) for one in facts}
+        findings = found(mesh.pair_down, {"peers.yaml": "---\n".join(statuses)}, cluster)
+        return {(finding.component, finding.fault) for finding in findings}
 
-    assert told() == {("dc-1--us-east-1", "cut-apart")}
-    assert len(told("master-1", "worker-1")) == 8
+    assert detect_outages() == {("dc-1--us-east-1", "cut-apart")}
+    assert len(detect_outages("master-1", "worker-1")) == 8
 
 
 def test_a_tunnel_that_one_end_finds_up_is_up() -> None:
@@ -134,14 +132,16 @@ def test_a_tunnel_that_one_end_finds_up_is_up() -> None:
 
 
 def test_a_service_that_fails_its_check_when_it_is_last_heard_of() -> None:
-    head = "NODE        SERVICE   STATE     HEALTH   LAST CHANGE   LAST EVENT\n"
-    failing = head + "192.0.2.1   etcd      Running   Fail     2h5m ago      Health check failed: too late\n"
+    header = "NODE        SERVICE   STATE     HEALTH   LAST CHANGE   LAST EVENT\n"
+    failing = (
+        header + "192.0.2.1   etcd      Running   Fail     2h5m ago      Health check failed: too late\n"
+    )
     (finding,) = found(talos.unwell, {"services.txt": failing})
     assert (finding.component, finding.fault) == ("etcd", "etcd-mute")
     assert mentions(finding, "etcd", "192.0.2.1", "too late")
     assert not found(talos.unwell, {"services.txt": failing.replace("Fail ", "OK   ")})
-    learns = failing.replace("too late", "etcdserver: rpc not supported for learner")
-    assert not found(talos.unwell, {"services.txt": learns})
+    learner = failing.replace("too late", "etcdserver: rpc not supported for learner")
+    assert not found(talos.unwell, {"services.txt": learner})
 
 
 def test_a_kernel_without_room_for_connections_says_which_table_is_full() -> None:
@@ -152,32 +152,34 @@ def test_a_kernel_without_room_for_connections_says_which_table_is_full() -> Non
 
 
 def test_images_that_are_deleted_in_vain_leave_a_disk_full() -> None:
-    vain = "failed to garbage collect required amount of images. Wanted to free 900 bytes, but freed 0 bytes"
+    error = "failed to garbage collect required amount of images. Wanted to free 900 bytes, but freed 0 bytes"
     (finding,) = found(
-        faults("full-disk"), {"kubelet.log": f"E0502 03:04:05.000000 7 kubelet.go:1] {vain}\n"}
+        faults("full-disk"), {"kubelet.log": f"E0502 03:04:05.000000 7 kubelet.go:1] {error}\n"}
     )
     assert "nearly full" in finding.text and "freed 0 bytes" in finding.text
 
 
 def test_tunnels_of_wg_show_are_those_of_a_machine_without_a_name() -> None:
-    def peer(key: str, ago: str) -> str:
+    def make_peer(key: str, ago: str) -> str:
         return f"peer: {key * 43}=\n  endpoint: 192.0.2.{ord(key)}:51820\n  latest handshake: {ago} ago\n\n"
 
-    shown = (
-        "interface: kubespan\n  listening port: 51820\n\n" + peer("A", "9 minutes") + peer("B", "8 minutes")
+    output = (
+        "interface: kubespan\n  listening port: 51820\n\n"
+        + make_peer("A", "9 minutes")
+        + make_peer("B", "8 minutes")
     )
-    (finding,) = found(mesh.pair_down, {"wg.txt": shown})
+    (finding,) = found(mesh.pair_down, {"wg.txt": output})
     assert (finding.kind, finding.component) == ("mesh-down", "a machine")
-    (one,) = found(mesh.pair_down, {"wg.txt": peer("A", "9 minutes, 3 seconds")})
-    assert mentions(one, "handshake", "9 min 3 s")
-    assert not found(mesh.pair_down, {"wg.txt": shown.replace("minutes", "seconds")})
+    (single_pair,) = found(mesh.pair_down, {"wg.txt": make_peer("A", "9 minutes, 3 seconds")})
+    assert mentions(single_pair, "handshake", "9 min 3 s")
+    assert not found(mesh.pair_down, {"wg.txt": output.replace("minutes", "seconds")})
 
 
 def test_handshakes_that_nobody_answers_tell_of_both_ends_and_blame_none() -> None:
-    tried = "wireguard: kubespan: Handshake for peer 7 (192.0.2.9:51820) did not complete after 5 seconds, retrying"
-    (finding,) = found(mesh.handshakes, {"dmesg.txt": f"{tried} (try 2)\n{tried} (try 3)\n"})
+    retry = "wireguard: kubespan: Handshake for peer 7 (192.0.2.9:51820) did not complete after 5 seconds, retrying"
+    (finding,) = found(mesh.handshakes, {"dmesg.txt": f"{retry} (try 2)\n{retry} (try 3)\n"})
     assert (finding.kind, finding.component) == ("timeout", "a machine--192.0.2.9")
-    assert not found(mesh.handshakes, {"dmesg.txt": f"{tried} (try 2)\n"}), "packets are lost now and then"
+    assert not found(mesh.handshakes, {"dmesg.txt": f"{retry} (try 2)\n"}), "packets are lost now and then"
 
 
 def test_a_panic_below_a_line_of_klog_is_the_last_word_of_its_program() -> None:
@@ -200,19 +202,19 @@ def test_a_damaged_file_system_is_no_broken_disk() -> None:
     damaged = "[    6.1] XFS (sda6): Corruption warning: Metadata has LSN ahead. Please unmount and run xfs_repair\n"
     broken = "[    6.200000] I/O error, dev sda, sector 7\n"
     damaged = damaged.replace("6.1]", "6.100000]")
-    assert [one.fault for one in found(faults("hardware", "filesystem"), {"dmesg.txt": damaged})] == [
+    assert [finding.fault for finding in found(faults("hardware", "filesystem"), {"dmesg.txt": damaged})] == [
         "filesystem"
     ]
     assert [
-        one.fault or one.kind
-        for one in found(faults("hardware", "filesystem"), {"dmesg.txt": damaged + broken})
+        finding.fault or finding.kind
+        for finding in found(faults("hardware", "filesystem"), {"dmesg.txt": damaged + broken})
     ] == ["filesystem", "hardware"]
 
 
 def test_a_service_that_systemd_starts_again_and_again_is_told_with_its_count() -> None:
-    counted = (
+    template = (
         "Jul 19 20:28:34 m-1 systemd[1]: web.service: Scheduled restart job, restart counter is at {}.\n"
     )
-    (finding,) = found(faults("crash"), {"journal.txt": counted.format(7) + counted.format(8)})
+    (finding,) = found(faults("crash"), {"journal.txt": template.format(7) + template.format(8)})
     assert mentions(finding, "m-1", "web.service", "7", "8")
-    assert not found(faults("crash"), {"journal.txt": counted.format(1)})
+    assert not found(faults("crash"), {"journal.txt": template.format(1)})

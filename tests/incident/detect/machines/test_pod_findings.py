@@ -1,4 +1,4 @@
-"""Pods that wait or are sent away, webhooks without an answer, runtimes that hang; and what only looks like it."""
+"""Tests of findings for pending, evicted and crashing pods, failing webhooks and hung container runtimes."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def test_what_a_pod_waits_for_is_told(reason: str, message: str, fault: str) -> 
 
 def told(second: int, reason: str, name: str, uid: str = "a") -> str:
     message = {"FailedScheduling": "0/3 nodes are available: 3 node(s) had untolerated taint(s)"}
-    said = {
+    record = {
         "kind": "Event",
         "apiVersion": "v1",
         "metadata": {"name": f"{name}.{second}"},
@@ -68,7 +68,7 @@ def told(second: int, reason: str, name: str, uid: str = "a") -> str:
         "message": message.get(reason, reason),
         "lastTimestamp": f"2026-05-02T03:{second // 60:02}:{second % 60:02}Z",
     }
-    return json.dumps(said) + "\n"
+    return json.dumps(record) + "\n"
 
 
 @pytest.mark.parametrize(
@@ -86,7 +86,7 @@ def told(second: int, reason: str, name: str, uid: str = "a") -> str:
 def test_a_pod_that_is_placed_at_once_or_when_a_node_joins_met_no_fault(
     others: list[tuple[int, str, str]], fault: str
 ) -> None:
-    events = told(60, "FailedScheduling", "geth-0") + "".join(told(*one) for one in others)
+    events = told(60, "FailedScheduling", "geth-0") + "".join(told(*arguments) for arguments in others)
     (finding,) = found(WAITING, {"events.json": events})
     assert (finding.kind, finding.fault) == ("pending" if fault else "false-alarm", fault)
 
@@ -95,7 +95,7 @@ def test_the_pods_of_a_workload_are_not_lost_among_others_that_wait(cluster: Top
     names = ("ethereum-0", "tron-0", "tron-1", "web-0", "web-1")
     events = "".join(told(60, "FailedScheduling", name) for name in names)
     waiting = found(WAITING, {"events.json": events}, cluster)
-    assert sorted(one.component for one in waiting) == ["ethereum-0", "pods", "tron"]
+    assert sorted(finding.component for finding in waiting) == ["ethereum-0", "pods", "tron"]
 
 
 def test_a_pod_that_was_sent_away_names_what_its_node_was_low_on() -> None:
@@ -108,8 +108,8 @@ def test_a_pod_that_was_sent_away_names_what_its_node_was_low_on() -> None:
 
 
 def test_a_pod_that_is_started_again_and_again_is_a_sign_and_no_cause() -> None:
-    again = event("BackOff", "geth-0", "Back-off restarting failed container geth in pod geth-0_chains")
-    (finding,) = found(faults("ends-again"), {"events.txt": again})
+    back_off = event("BackOff", "geth-0", "Back-off restarting failed container geth in pod geth-0_chains")
+    (finding,) = found(faults("ends-again"), {"events.txt": back_off})
     assert finding.fault == "ends-again"
     assert not found(
         faults("ends-again"), {"events.txt": event("BackOff", "geth-0", "Back-off pulling image")}
@@ -150,8 +150,8 @@ def test_a_kubelet_on_a_closed_connection_needs_no_forty_seconds_to_be_known() -
     refused = "dial tcp 192.0.2.9:6443: connect: connection refused"
     log = {"kubelet.log": renews(1, refused) + renews(2, refused)}
     assert not found(faults("stale-connection", "lease"), log)
-    (away,) = found(faults("api-away"), log)
-    assert mentions(away, "192.0.2.9:6443", "refused")
+    (unreachable,) = found(faults("api-away"), log)
+    assert mentions(unreachable, "192.0.2.9:6443", "refused")
 
 
 def test_a_runtime_that_was_never_heard_yet_is_just_starting() -> None:
@@ -190,15 +190,21 @@ def test_an_event_that_was_copied_without_its_pod_names_nobody() -> None:
 
 
 def test_a_volume_that_came_a_little_later_was_no_fault() -> None:
-    held = """\
+    failure = """\
 Events:
   Type     Reason                  Age   From                     Message
   ----     ------                  ----  ----                     -------
   Warning  FailedAttachVolume      71s   attachdetach-controller  Multi-Attach error for volume "pvc-1" Volume is in use
 """
-    came = '  Normal   SuccessfulAttachVolume  55s   attachdetach-controller  succeeded for volume "pvc-{}"\n'
-    assert [one.kind for one in found(WAITING, {"pod.txt": held + came.format(1)})] == ["false-alarm"]
-    assert [one.fault for one in found(WAITING, {"pod.txt": held + came.format(2)})] == ["volume-held"]
+    success = (
+        '  Normal   SuccessfulAttachVolume  55s   attachdetach-controller  succeeded for volume "pvc-{}"\n'
+    )
+    assert [finding.kind for finding in found(WAITING, {"pod.txt": failure + success.format(1)})] == [
+        "false-alarm"
+    ]
+    assert [finding.fault for finding in found(WAITING, {"pod.txt": failure + success.format(2)})] == [
+        "volume-held"
+    ]
 
 
 def test_a_reserved_name_tells_of_a_runtime_that_is_still_busy() -> None:
@@ -241,11 +247,15 @@ def test_tables_tell_who_ends_again_and_again(table: str) -> None:
 
 
 def test_a_runtime_that_does_not_say_how_its_containers_are_hangs() -> None:
-    late = "rpc error: code = DeadlineExceeded desc = context deadline exceeded"
-    asked = klog(5, f'ContainerStatus "0a1b" from runtime service failed: {late}', "remote_runtime.go:278")
-    assert found(faults("runtime-hangs"), {"kubelet.log": asked})[0].fault == "runtime-hangs"
-    made = asked.replace("ContainerStatus", "RunPodSandbox")
-    assert not found(faults("runtime-hangs"), {"kubelet.log": made}), "that waits for the network, too"
+    error = "rpc error: code = DeadlineExceeded desc = context deadline exceeded"
+    status_timeout = klog(
+        5, f'ContainerStatus "0a1b" from runtime service failed: {error}', "remote_runtime.go:278"
+    )
+    assert found(faults("runtime-hangs"), {"kubelet.log": status_timeout})[0].fault == "runtime-hangs"
+    sandbox_timeout = status_timeout.replace("ContainerStatus", "RunPodSandbox")
+    assert not found(faults("runtime-hangs"), {"kubelet.log": sandbox_timeout}), (
+        "RunPodSandbox also waits for CNI"
+    )
 
 
 def test_probes_that_fail_many_times_are_told_and_a_few_are_not() -> None:
@@ -256,8 +266,8 @@ def test_probes_that_fail_many_times_are_told_and_a_few_are_not() -> None:
 
 
 def test_an_eviction_manager_needs_not_say_what_was_low() -> None:
-    sent = 'I0502 03:04:05.120301    2077 eviction_manager.go:627] "Eviction manager: pod is evicted successfully"'
-    (finding,) = found(faults("evicted"), {"kubelet.log": f'{sent} pod="chains/geth-0"\n'})
+    evicted = 'I0502 03:04:05.120301    2077 eviction_manager.go:627] "Eviction manager: pod is evicted successfully"'
+    (finding,) = found(faults("evicted"), {"kubelet.log": f'{evicted} pod="chains/geth-0"\n'})
     assert finding.component == "geth-0"
     refused = klog(
         7, "Failed to admit pod geth-1_chains(b63b) - node has conditions: [DiskPressure]", "e.go:159"
