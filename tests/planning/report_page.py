@@ -1,4 +1,4 @@
-"""A plan's page taken apart again: its links, its anchors, the text that is no link."""
+"""Parse a rendered capacity plan into its links, anchors and unlinked text."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class Link:
 
 @dataclass
 class Page(HTMLParser):
-    """What a reader's browser sees. ``bare`` is text of the plan's sections that is in no link."""
+    """Collects a page's ids, links and external resources, and the unlinked text of its sections."""
 
     ids: list[str] = field(default_factory=list)
     links: list[Link] = field(default_factory=list)
@@ -31,20 +31,20 @@ class Page(HTMLParser):
         super().__init__()
 
     def handle_starttag(self, tag: str, attributes: list[tuple[str, str | None]]) -> None:
-        given = {name: value or "" for name, value in attributes}
-        if "id" in given:
-            self.ids.append(given["id"])
-            self.held[given["id"]] = []
-        self.loaded += [given[name] for name in ("src", "srcset", "action", "data") if name in given]
+        attrs = {name: value or "" for name, value in attributes}
+        if "id" in attrs:
+            self.ids.append(attrs["id"])
+            self.held[attrs["id"]] = []
+        self.loaded += [attrs[name] for name in ("src", "srcset", "action", "data") if name in attrs]
         if tag == "link":
-            self.loaded.append(given.get("href", "link"))
+            self.loaded.append(attrs.get("href", "link"))
         if tag == "a":
-            self.links.append(Link(given.get("href", ""), "", given.get("class") == "n"))
+            self.links.append(Link(attrs.get("href", ""), "", attrs.get("class") == "n"))
             for _, outer in self._open:
                 if "id" in outer:
-                    self.held[outer["id"]].append(given.get("href", ""))
+                    self.held[outer["id"]].append(attrs.get("href", ""))
         if tag not in VOID:
-            self._open.append((tag, given))
+            self._open.append((tag, attrs))
 
     def handle_endtag(self, tag: str) -> None:
         while self._open and self._open.pop()[0] != tag:
@@ -58,11 +58,11 @@ class Page(HTMLParser):
             self.bare.append(text)
 
     def _inside(self, name: str) -> bool:
-        return any(given.get("id") == name for _, given in self._open)
+        return any(attrs.get("id") == name for _, attrs in self._open)
 
 
 def numbers_of(text: str) -> list[str]:
-    """Where numbers begin in a text: not the digits of a name, an address (10.0.0.0/8) or a setting (min = 1)."""
+    """Return the first digit of each number, ignoring names, addresses (10.0.0.0/8) and settings (min = 1)."""
     text = re.sub(r"[Nn]\+1|\d+(\.\d+){3}(/\d+)?(:\d+)?|=\s?[\w.,]+", "", text)
     return re.findall(r"(?<![\w.\-/])\d", text)
 
@@ -74,7 +74,7 @@ def parsed(html: str) -> Page:
 
 
 def numbers_of_markdown(text: str) -> list[tuple[str, str]]:
-    """The numbers of a plan in Markdown before its sources: (text, anchor)."""
+    """Return the (text, anchor) of each linked number before the sources section of a Markdown plan."""
     body = text.split("## Sources and methods")[0]
-    found = re.findall(r"\[((?:[^\[\]\\]|\\.)*)\]\(#(basis\d+)\)", body)
-    return [(re.sub(r"\\(.)", r"\1", shown), anchor) for shown, anchor in found]
+    matches = re.findall(r"\[((?:[^\[\]\\]|\\.)*)\]\(#(basis\d+)\)", body)
+    return [(re.sub(r"\\(.)", r"\1", label), anchor) for label, anchor in matches]

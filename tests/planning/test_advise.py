@@ -1,4 +1,4 @@
-"""The quorum advisor, held against the rules of raft and against a simulation of the failures it counts."""
+"""Check the quorum advisor against Raft's rules and a failure simulation."""
 
 from __future__ import annotations
 
@@ -32,11 +32,11 @@ def test_with_one_master_down_no_other_may_be_rebooted() -> None:
 def test_every_single_loss_named_as_ending_it_ends_it() -> None:
     cluster = reference()
     [etcd, _] = advise(cluster, {"master-2"})
-    named = {b.component for b in etcd.now.breakers}
+    critical = {b.component for b in etcd.now.breakers}
     for component in cluster:
         if component.reliability and component.name != "master-2" and component.kind != "raft-group":
-            ends = not standing(cluster, {"master-2", component.name})["etcd"].serving
-            assert ends == (component.name in named), component.name
+            loses_quorum = not standing(cluster, {"master-2", component.name})["etcd"].serving
+            assert loses_quorum == (component.name in critical), component.name
 
 
 def test_adding_a_voter_before_removing_the_dead_one_would_stop_a_group_of_three() -> None:
@@ -81,32 +81,34 @@ def test_a_name_that_is_not_there_is_an_error_with_the_near_one() -> None:
 
 
 def test_the_risk_is_what_a_simulation_of_all_failures_gives() -> None:
-    """Every component fails on its own, also several in one world: the neglected second order must not show.
+    """Simulate independent failures, including overlapping ones, to confirm that second-order terms are negligible.
 
-    Rates times 200 so that losses are seen (the share expected is 0.8 %); 4 standard errors: false alarm 6e-5.
+    Rates are multiplied by 200 so that about 0.8 % of samples lose quorum. The tolerance of 4 standard errors
+    gives a false-alarm probability of 6e-5.
     """
     cluster = reference()
     scale = 200.0
-    worlds = 20_000
+    samples = 20_000
     [etcd, _] = advise(cluster, {"master-2"})
     machine = cluster.machine("master-2")
     assert machine.reliability is not None
     others = [(c.name, c.reliability.rate) for c in cluster if c.reliability and c.name != "master-2"]
     rng = np.random.default_rng(1)
-    lasts = np.asarray(machine.reliability.repair.sample(rng, worlds)) + np.asarray(
-        machine.boot.sample(rng, worlds)
+    outage_s = np.asarray(machine.reliability.repair.sample(rng, samples)) + np.asarray(
+        machine.boot.sample(rng, samples)
     )
     fails = (
-        rng.exponential([1 / (scale * rate) for _, rate in others], (worlds, len(others))) < lasts[:, None]
+        rng.exponential([1 / (scale * rate) for _, rate in others], (samples, len(others)))
+        < outage_s[:, None]
     )
     patterns, counts = np.unique(fails, axis=0, return_counts=True)
     lost = 0
     for pattern, count in zip(patterns, counts, strict=True):
-        gone = {name for (name, _), failed in zip(others, pattern, strict=True) if failed}
-        lost += int(count) * (not standing(cluster, gone | {"master-2"})["etcd"].serving)
+        failed_names = {name for (name, _), failed in zip(others, pattern, strict=True) if failed}
+        lost += int(count) * (not standing(cluster, failed_names | {"master-2"})["etcd"].serving)
     assert fails.sum(axis=1).max() > 1
-    expected = float(np.mean(-np.expm1(-scale * etcd.now.rate * lasts)))
-    assert abs(lost / worlds - expected) < 4 * (expected / worlds) ** 0.5
+    expected = float(np.mean(-np.expm1(-scale * etcd.now.rate * outage_s)))
+    assert abs(lost / samples - expected) < 4 * (expected / samples) ** 0.5
     assert etcd.actions[0].exposure.risk.mid == pytest.approx(
-        float(np.mean(-np.expm1(-etcd.now.rate * lasts))), rel=0.1
+        float(np.mean(-np.expm1(-etcd.now.rate * outage_s))), rel=0.1
     )

@@ -1,4 +1,4 @@
-"""All-pairs delays against a readable twin, scipy and networkx; and what a cut link means with and without relays."""
+"""Check all-pairs delays against reference implementations, and cut links with and without relays."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from meshlab.planning.latency.all_pairs import direct_delays, relayed_ways
 
 
 def drawn(count: int, share: float, seed: int) -> np.ndarray:
-    """A directed mesh in which this share of the ways is there."""
+    """Return a directed delay matrix in which each link exists with probability `density`."""
     rng = np.random.default_rng(seed)
     delay = np.where(rng.random((count, count)) < share, rng.lognormal(0.0, 1.0, (count, count)), np.inf)
     np.fill_diagonal(delay, 0.0)
@@ -25,19 +25,18 @@ def drawn(count: int, share: float, seed: int) -> np.ndarray:
 
 
 def twin(direct: np.ndarray) -> np.ndarray:
-    """Floyd and Warshall as in the book."""
-    found = direct.copy()
-    for via in range(len(found)):
-        for a in range(len(found)):
-            for b in range(len(found)):
-                found[a, b] = min(found[a, b], found[a, via] + found[via, b])
-    return found
+    shortest = direct.copy()
+    for via in range(len(shortest)):
+        for a in range(len(shortest)):
+            for b in range(len(shortest)):
+                shortest[a, b] = min(shortest[a, b], shortest[a, via] + shortest[via, b])
+    return shortest
 
 
 @given(st.integers(1, 30), st.floats(0.0, 1.0), st.integers(0, 1_000))
 @settings(max_examples=30, deadline=None)
-def test_small_meshes_are_as_the_twin_has_them(count: int, share: float, seed: int) -> None:
-    direct = drawn(count, share, seed)
+def test_small_meshes_are_as_the_twin_has_them(count: int, density: float, seed: int) -> None:
+    direct = drawn(count, density, seed)
     assert all_pairs(direct) == pytest.approx(twin(direct), rel=1e-14)
 
 
@@ -61,9 +60,9 @@ def test_the_argument_is_left_as_it_is() -> None:
 
 @given(st.integers(2, 40), st.floats(0.05, 0.6), st.integers(0, 1_000))
 @settings(max_examples=20, deadline=None)
-def test_the_relays_add_up_to_what_networkx_finds(count: int, share: float, seed: int) -> None:
-    direct = drawn(count, share, seed)
-    quickest = all_pairs(direct)
+def test_the_relays_add_up_to_what_networkx_finds(count: int, density: float, seed: int) -> None:
+    direct = drawn(count, density, seed)
+    shortest = all_pairs(direct)
     graph = nx.DiGraph()
     graph.add_nodes_from(range(count))
     for a, b in np.argwhere(np.isfinite(direct)).tolist():
@@ -71,10 +70,10 @@ def test_the_relays_add_up_to_what_networkx_finds(count: int, share: float, seed
     lengths = nx.single_source_dijkstra_path_length(graph, 0)
     for b in range(1, count):
         if b not in lengths:
-            assert np.isinf(quickest[0, b])
+            assert np.isinf(shortest[0, b])
             continue
-        way = [0, *relays(direct, quickest, 0, b), b]
-        assert sum(direct[x, y] for x, y in pairwise(way)) == pytest.approx(lengths[b])
+        path = [0, *relays(direct, shortest, 0, b), b]
+        assert sum(direct[x, y] for x, y in pairwise(path)) == pytest.approx(lengths[b])
 
 
 def test_what_is_not_a_matrix_of_delays_is_refused() -> None:
@@ -93,19 +92,19 @@ def test_over_a_cut_between_two_zones_the_third_relays() -> None:
     assert link is not None
     names, direct = direct_delays(cluster, frozenset({link.name}))
     assert np.isinf(direct[names.index("master-1"), names.index("master-2")])
-    found = relayed_ways(cluster, frozenset({link.name}))
-    assert found == {("master-1", "master-2"): ("master-3",), ("master-2", "master-1"): ("master-3",)}
+    routes = relayed_ways(cluster, frozenset({link.name}))
+    assert routes == {("master-1", "master-2"): ("master-3",), ("master-2", "master-1"): ("master-3",)}
 
 
 def test_a_cut_link_fails_requests_that_a_relay_would_carry() -> None:
     cluster = reference()
     link = cluster.link_between("us-east-1a", "us-east-1b")
     assert link is not None
-    alone = latency(cluster, "etcd-put", without=[link.name], samples=4_000)
-    helped = latency(cluster, "etcd-put", without=[link.name], relayed=True, samples=4_000)
-    assert alone.failing > 0.1
-    assert helped.failing == 0
-    assert helped.p50.value < 0.005
+    direct = latency(cluster, "etcd-put", without=[link.name], samples=4_000)
+    relayed = latency(cluster, "etcd-put", without=[link.name], relayed=True, samples=4_000)
+    assert direct.failing > 0.1
+    assert relayed.failing == 0
+    assert relayed.p50.value < 0.005
 
 
 def test_nothing_relays_over_a_machine_that_is_down() -> None:

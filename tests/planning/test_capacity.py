@@ -1,4 +1,4 @@
-"""Forecasts against plain divisions, closed forms and a second way of sampling."""
+"""Check capacity forecasts against arithmetic, closed forms and independent sampling."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ from meshlab.planning.sampling import Worlds, triangle
 from meshlab.planning.tables import Key, Row, growth, rests_on
 
 DAY_ASKED, FIGURE = date(2026, 12, 1), date(2024, 11, 1)
-"""The day that is asked about, and that of the size of Tron's database in data/growth.csv."""
+"""The date of the forecast, and the date of Tron's database size in data/growth.csv."""
 
 
 def row(found: tuple[Resource, ...], subject: str, resource: str) -> Resource:
-    [one] = [r for r in found if (r.subject, r.resource) == (subject, resource)]
-    return one
+    [match] = [r for r in found if (r.subject, r.resource) == (subject, resource)]
+    return match
 
 
 def test_the_inverse_of_the_triangle_is_scipys() -> None:
@@ -44,7 +44,7 @@ def test_trons_disk_lasts_as_long_as_the_plain_division_says() -> None:
 
 
 def test_the_median_is_that_of_numpys_own_triangles() -> None:
-    """A second way of drawing; 40,000 worlds each, medians differ by less than 2 % (about 6 standard errors)."""
+    """With 40,000 samples each, the 2 % tolerance is about 6 standard errors."""
     rng = np.random.default_rng(5)
     daily = rng.triangular(1.61, 1.79, 3.2, 40_000) * 1e9
     used = rng.triangular(2.2, 2.3, 2.42, 40_000) * 1e12 + (DAY_ASKED - FIGURE).days * daily
@@ -83,11 +83,11 @@ def test_what_does_not_grow_is_never_used_up() -> None:
 
 
 def test_the_probability_within_the_horizon_grows_with_it() -> None:
-    shares = [
+    probabilities = [
         row(forecast(reference(), horizon=y * 365 * DAY), "worker-3", "disk space").within_horizon
         for y in (2, 5, 9)
     ]
-    assert shares[0] < shares[1] < shares[2]
+    assert probabilities[0] < probabilities[1] < probabilities[2]
 
 
 def test_more_worlds_begin_with_the_same_bits() -> None:
@@ -96,21 +96,25 @@ def test_more_worlds_begin_with_the_same_bits() -> None:
 
 
 def test_an_outage_is_caught_up_as_the_formula_says() -> None:
-    """facts H: catch-up = lag / (replay rate - chain rate); Tron at 4 blocks/s: a day in 2.2 h."""
+    """Catch-up time is lag / (replay rate - chain rate). At 4 blocks/s, Tron replays a day in 2.2 h."""
     cluster = reference()
-    known = Parameters.for_topology(cluster).with_value(
+    parameters = Parameters.for_topology(cluster).with_value(
         "tron.catch-up", Distribution.constant(4.0), "[S] H.tron"
     )
-    [day] = [r for r in recoveries(cluster, known) if r.workload == "tron" and r.after == "an outage of 24 h"]
+    [day] = [
+        r for r in recoveries(cluster, parameters) if r.workload == "tron" and r.after == "an outage of 24 h"
+    ]
     assert day.seconds.mid == pytest.approx(28_800 / (4 - 1 / 3))
     assert day.way == "replay"
 
 
 def test_a_node_that_replays_no_faster_than_its_chain_needs_a_snapshot() -> None:
     cluster = reference()
-    known = Parameters.for_topology(cluster).with_value("solana.catch-up", Distribution.constant(2.5), "[E]")
+    parameters = Parameters.for_topology(cluster).with_value(
+        "solana.catch-up", Distribution.constant(2.5), "[E]"
+    )
     [hour] = [
-        r for r in recoveries(cluster, known) if r.workload == "solana" and r.after == "an outage of 1 h"
+        r for r in recoveries(cluster, parameters) if r.workload == "solana" and r.after == "an outage of 1 h"
     ]
     assert hour.never == 1
     assert hour.way == "snapshot"
@@ -119,9 +123,9 @@ def test_a_node_that_replays_no_faster_than_its_chain_needs_a_snapshot() -> None
 
 def test_a_chain_is_the_sum_of_its_parts() -> None:
     table = growth()
-    worlds = Worlds(table, 1_000, 0, date(2026, 11, 15))
+    sampler = Worlds(table, 1_000, 0, date(2026, 11, 15))
     solana = Kind("solana")
-    whole = worlds(solana, "size")
+    total = sampler(solana, "size")
     low, high = (
         sum(
             getattr(row, end)
@@ -130,23 +134,23 @@ def test_a_chain_is_the_sum_of_its_parts() -> None:
         )
         for end in ("low", "high")
     )
-    assert low * 1e12 < float(whole.min())
-    assert float(whole.max()) < high * 1e12
-    assert "pruned" in worlds.source(solana, "size")
+    assert low * 1e12 < float(total.min())
+    assert float(total.max()) < high * 1e12
+    assert "pruned" in sampler.source(solana, "size")
 
 
 def test_a_new_row_does_not_change_the_others_draws() -> None:
-    more = {Key("aaa", "size"): Row(1, 2, 3, "TB", "[E]"), **growth()}
+    extended = {Key("aaa", "size"): Row(1, 2, 3, "TB", "[E]"), **growth()}
     tron = Kind("tron")
-    assert (Worlds(more, 100, 0)(tron, "growth") == Worlds(growth(), 100, 0)(tron, "growth")).all()
+    assert (Worlds(extended, 100, 0)(tron, "growth") == Worlds(growth(), 100, 0)(tron, "growth")).all()
 
 
 def test_memory_is_used_up_when_what_is_asked_for_has_grown_by_what_is_free() -> None:
     cluster = reference()
     memory = row(forecast(cluster), "worker-1", "memory")
-    share = (512 - 384 - 0.375) / 384
+    headroom = (512 - 384 - 0.375) / 384
     fast, slow = (getattr(growth()[Key("solana", "memory-growth")], end) for end in ("high", "mid"))
-    assert share / fast < memory.days_left.low / 365.25 < share / slow
+    assert headroom / fast < memory.days_left.low / 365.25 < headroom / slow
     assert memory.users == ("solana",)
 
 
@@ -159,7 +163,7 @@ def test_a_second_node_of_a_chain_doubles_what_leaves_the_data_centre() -> None:
 
 
 def test_the_tunnels_of_a_master_carry_its_groups_and_the_watches() -> None:
-    """Two followers of etcd and of Vault, three workers' watches: some tens of kilobytes a second, of 3 Gbit/s."""
+    """Two followers each for etcd and Vault, plus three workers' watches, use tens of kB/s out of 3 Gbit/s."""
     tunnel = row(forecast(reference()), "master-1", "WireGuard, one core")
     assert 1e5 < tunnel.used.mid < 5e6
     assert tunnel.fits
@@ -175,30 +179,34 @@ def test_more_machines_than_pod_networks_do_not_fit() -> None:
 
 
 def test_a_voter_without_its_disk_boots_and_copies_the_database() -> None:
-    """etcd: at most 1 GB at 1.562 Gbit/s, 5 s; what takes long is the boot."""
+    """The boot dominates: copying at most 1 GB of etcd data at 1.562 Gbit/s takes 5 s."""
     cluster = reference()
-    known = Parameters.for_topology(cluster)
-    known = known.with_value("machine.master-3.boot", Distribution.constant(90.0), "[E]")
-    found = {r.workload: r for r in recoveries(cluster, known) if r.after == "a lost disk of one voter"}
-    assert set(found) == {"etcd", "vault"}
-    assert found["etcd"].seconds.low > 90 + 8 * 0.05e9 / 1.562e9
-    assert found["etcd"].seconds.high < 90 + 8 * 1e9 / 1.562e9
-    assert found["vault"].seconds.mid < found["etcd"].seconds.mid
+    parameters = Parameters.for_topology(cluster)
+    parameters = parameters.with_value("machine.master-3.boot", Distribution.constant(90.0), "[E]")
+    by_group = {
+        r.workload: r for r in recoveries(cluster, parameters) if r.after == "a lost disk of one voter"
+    }
+    assert set(by_group) == {"etcd", "vault"}
+    assert by_group["etcd"].seconds.low > 90 + 8 * 0.05e9 / 1.562e9
+    assert by_group["etcd"].seconds.high < 90 + 8 * 1e9 / 1.562e9
+    assert by_group["vault"].seconds.mid < by_group["etcd"].seconds.mid
 
 
 def test_each_date_says_whether_its_growth_is_sourced_or_an_estimate() -> None:
-    found = {(one.subject, one.resource): one.rests_on for one in forecast(reference(), samples=100)}
-    assert found["worker-1", "memory"] == "sourced"  # requirements of five years, with their dates
-    assert found["worker-3", "disk space"] == "sourced"
-    assert found["worker-2", "disk space"] == "partly estimated"  # execution is sourced, consensus is not
-    assert found["worker-3", "network"] == "partly estimated"  # a sourced share of an estimated traffic
-    assert found["etcd", "database quota"] == "partly estimated"  # what an object takes is measured
-    assert found["worker-1", "disk space"] == "estimate"
-    assert found["master-1", "WireGuard, one core"] == "no growth"
+    basis = {
+        (result.subject, result.resource): result.rests_on for result in forecast(reference(), samples=100)
+    }
+    assert basis["worker-1", "memory"] == "sourced"  # five years of dated requirements
+    assert basis["worker-3", "disk space"] == "sourced"
+    assert basis["worker-2", "disk space"] == "partly estimated"  # execution is sourced, consensus is not
+    assert basis["worker-3", "network"] == "partly estimated"  # sourced growth of estimated traffic
+    assert basis["etcd", "database quota"] == "partly estimated"  # the object size is measured
+    assert basis["worker-1", "disk space"] == "estimate"
+    assert basis["master-1", "WireGuard, one core"] == "no growth"
 
 
 def test_the_growths_provenance_is_told_beside_that_of_what_is_used() -> None:
-    """The disk of Ethereum is used by what is read [S] and grows by what is derived [D] and estimated [E]."""
+    """Ethereum's disk usage is documented [S]; its growth is derived [D] and estimated [E]."""
     disk = row(forecast(reference(), samples=100), "worker-2", "disk space")
     assert "disk_growth_year" in disk.growth_source
     assert "disk_growth_year" not in disk.source
@@ -207,7 +215,7 @@ def test_the_growths_provenance_is_told_beside_that_of_what_is_used() -> None:
 
 
 @pytest.mark.parametrize(
-    ("provenances", "says"),
+    ("provenances", "expected"),
     [
         ((), "no growth"),
         (("read [S]", "[D] derived"), "sourced"),
@@ -217,42 +225,42 @@ def test_the_growths_provenance_is_told_beside_that_of_what_is_used() -> None:
         (("without a mark",), "estimate"),
     ],
 )
-def test_a_date_is_sourced_only_where_every_row_is(provenances: tuple[str, ...], says: str) -> None:
-    assert rests_on(provenances) == says
+def test_sourced_requires_every_row_to_be_sourced(provenances: tuple[str, ...], expected: str) -> None:
+    assert rests_on(provenances) == expected
 
 
 def test_no_growth_of_a_chain_node_is_a_bare_estimate() -> None:
-    """Memory, cores and traffic decide the first date: each row names dated sources, or it is marked."""
-    rows = {key: one for key, one in growth().items() if key.quantity.endswith("-growth")}
+    """Memory, CPU and traffic growth determine the earliest exhaustion date, so they must not be bare estimates."""
+    rows = {key: entry for key, entry in growth().items() if key.quantity.endswith("-growth")}
     assert {key.workload for key in rows} == {"solana", "ethereum", "tron"}
-    for key, one in rows.items():
-        assert rests_on([one.source]) == "sourced", key
-        assert len(re.findall(r"20\d\d", one.source)) >= 2, key
-        assert one.low <= one.mid < one.high, key
+    for key, entry in rows.items():
+        assert rests_on([entry.source]) == "sourced", key
+        assert len(re.findall(r"20\d\d", entry.source)) >= 2, key
+        assert entry.low <= entry.mid < entry.high, key
 
 
 def own_names() -> Topology:
-    """The reference cluster with a chain twice, under two names of their own, and a Vault of another name."""
+    """Return the reference cluster with two Solana workloads and Vault, all under custom names."""
     cluster = reference()
     spare = replace(cluster.machine("worker-1"), name="worker-4", address="10.40.0.14")
     solana = cluster.workload("solana")
     vault = cluster.workload("vault-server")
-    kept = cluster.without("solana").without("vault-server").with_component(spare)
-    for one in (
+    renamed = cluster.without("solana").without("vault-server").with_component(spare)
+    for workload in (
         replace(solana, name="solana-a"),
         replace(solana, name="solana-b", machines=("worker-4",)),
         replace(vault, name="secrets"),
     ):
-        kept = kept.with_component(one)
-    return kept
+        renamed = renamed.with_component(workload)
+    return renamed
 
 
 def test_a_chain_under_a_name_of_its_own_grows_as_its_role() -> None:
     named = forecast(own_names())
     plain = forecast(reference())
-    for what in ("disk space", "memory", "cores", "network", "endurance of nvme0n1"):
-        again = replace(row(plain, "worker-1", what), users=("solana-a",))
-        assert row(named, "worker-1", what) == again
+    for resource in ("disk space", "memory", "cores", "network", "endurance of nvme0n1"):
+        expected = replace(row(plain, "worker-1", resource), users=("solana-a",))
+        assert row(named, "worker-1", resource) == expected
     assert row(named, "worker-4", "disk space").users == ("solana-b",)
     assert row(named, "secrets", "volume").used == row(plain, "vault-server", "volume").used
     assert row(named, "dc-1", "uplink").used.mid > 1.7 * row(plain, "dc-1", "uplink").used.mid
@@ -260,5 +268,5 @@ def test_a_chain_under_a_name_of_its_own_grows_as_its_role() -> None:
 
 def test_who_shares_the_way_out_is_named_once() -> None:
     solana = replace(reference().workload("solana"), machines=("worker-1", "worker-2"), replicas=2)
-    out = row(forecast(reference().with_component(solana), samples=100), "dc-1", "uplink")
-    assert out.users == ("solana", "ethereum", "tron")
+    uplink = row(forecast(reference().with_component(solana), samples=100), "dc-1", "uplink")
+    assert uplink.users == ("solana", "ethereum", "tron")

@@ -1,4 +1,4 @@
-"""The capacity plan: every number leads to a source, both formats hold the same, the same seed gives the same bits."""
+"""The capacity plan: source links for every number, agreement between formats, and reproducibility."""
 
 from __future__ import annotations
 
@@ -45,8 +45,8 @@ def found() -> Answers:
 
 @pytest.fixture(scope="module")
 def report(found: Answers) -> Report:
-    searched = explore(reference(), ["spare-workers=0,1"], asked=Limits(horizon=12), samples=WORLDS)
-    return capacity_plan(found, design="reference.yaml", exploration=searched)
+    exploration = explore(reference(), ["spare-workers=0,1"], asked=Limits(horizon=12), samples=WORLDS)
+    return capacity_plan(found, design="reference.yaml", exploration=exploration)
 
 
 @pytest.fixture(scope="module")
@@ -55,22 +55,22 @@ def page(report: Report) -> str:
 
 
 def test_no_number_stands_without_a_link(page: str) -> None:
-    """Text outside links may hold names with digits (worker-3, p95) and the /24 of a network, but no number."""
+    """Unlinked text may contain digits only in names (worker-3, p95) and prefix lengths (/24)."""
     assert numbers_of(" ".join(parsed(page).bare)) == []
 
 
 def test_every_number_leads_to_a_method_and_a_source_that_are_there(page: str, report: Report) -> None:
-    found = parsed(page)
-    assert len(found.ids) == len(set(found.ids))
-    inside = [link for link in found.links if not link.target.startswith("https://")]
-    assert {link.target[1:] for link in inside} <= set(found.ids)
-    assert all(link.target.startswith("#") for link in inside)
-    numbers = [link for link in found.links if link.number]
+    document = parsed(page)
+    assert len(document.ids) == len(set(document.ids))
+    internal = [link for link in document.links if not link.target.startswith("https://")]
+    assert {link.target[1:] for link in internal} <= set(document.ids)
+    assert all(link.target.startswith("#") for link in internal)
+    numbers = [link for link in document.links if link.number]
     assert len(numbers) > 200
     for target in {link.target[1:] for link in numbers}:
-        led = found.held[target]
-        assert any(href.startswith("#method-") for href in led), target
-        assert any(href.startswith("#source") for href in led), target
+        hrefs = document.held[target]
+        assert any(href.startswith("#method-") for href in hrefs), target
+        assert any(href.startswith("#source") for href in hrefs), target
     assert all(basis.sources for basis in report.bases())
 
 
@@ -101,7 +101,7 @@ def test_every_source_is_a_row_of_the_tables_or_named_in_the_design(report: Repo
 
 
 def label(row: dict[str, str]) -> str:
-    """A row as a reader finds it: ``m6i.xlarge eu-west-1``, ``ethereum/execution geth full, size``."""
+    """Return a label such as ``m6i.xlarge eu-west-1`` or ``ethereum/execution geth full, size``."""
     if "item" in row:
         return f"{row['item']} {row['region']}".strip()
     since = f"since {row['since']}" if row["since"] else ""
@@ -111,9 +111,9 @@ def label(row: dict[str, str]) -> str:
 
 
 def test_every_source_that_is_listed_is_cited(page: str) -> None:
-    found = parsed(page)
-    cited = {link.target[1:] for link in found.links}
-    listed = {name for name in found.ids if re.match(r"source\d|method-|basis\d", name)}
+    document = parsed(page)
+    cited = {link.target[1:] for link in document.links}
+    listed = {name for name in document.ids if re.match(r"source\d|method-|basis\d", name)}
     assert listed <= cited
 
 
@@ -129,8 +129,8 @@ def test_markdown_and_html_hold_the_same_numbers(page: str, report: Report) -> N
 def test_the_same_seed_gives_the_same_page_and_another_one_does_not(report: Report, page: str) -> None:
     cluster = reference()
 
-    def again(seed: int) -> str:
-        one = answers(
+    def render(seed: int) -> str:
+        result = answers(
             cluster,
             samples=WORLDS,
             growth=1.5,
@@ -139,13 +139,13 @@ def test_the_same_seed_gives_the_same_page_and_another_one_does_not(report: Repo
             seed=seed,
             changed={"one more worker": changed(cluster, Change(workers=1))},
         )
-        searched = explore(
+        exploration = explore(
             cluster, ["spare-workers=0,1"], asked=Limits(horizon=12), samples=WORLDS, seed=seed
         )
-        return html(capacity_plan(one, design="reference.yaml", exploration=searched))
+        return html(capacity_plan(result, design="reference.yaml", exploration=exploration))
 
-    assert again(0) == page
-    assert again(1) != page
+    assert render(0) == page
+    assert render(1) != page
 
 
 def test_the_page_asks_nobody_for_anything(page: str, report: Report) -> None:
@@ -157,29 +157,29 @@ def test_the_page_asks_nobody_for_anything(page: str, report: Report) -> None:
 
 
 def test_the_numbers_are_those_of_the_models(report: Report) -> None:
-    """The page's text against the models asked anew, at the page's seed and worlds."""
+    """Recompute each number with the report's seed and sample count."""
     cells = {plain(row[0]): row for row in rows(report, "Expected downtime")}
-    for name, one in availability(reference()).items():
+    for name, result in availability(reference()).items():
         row = cells[service(name)]
         shown = float(plain(row[1]).removesuffix(" %"))
-        assert 100 - shown == pytest.approx(100 * one.unavailability, rel=0.1)
-        assert abs(float(plain(row[2])) - one.nines) <= 0.05
+        assert 100 - shown == pytest.approx(100 * result.unavailability, rel=0.1)
+        assert abs(float(plain(row[2])) - result.nines) <= 0.05
     total = monthly_cost(reference(), samples=WORLDS)[-1]
     bill = {plain(row[0]): row for row in rows(report, "The bill")}
-    assert plain(bill["total"][2]) == f"at least {money(total.monthly.mid)}"  # nobody says what Omni takes
+    assert plain(bill["total"][2]) == f"at least {money(total.monthly.mid)}"  # Omni is unpriced
 
 
 def test_the_dates_are_the_forecasts_own(found: Answers) -> None:
-    """The median to the bit; each of the three has its share of the worlds before it: two ways."""
-    near = [out for out in found.runouts if 0 < out.p90 < float("inf")]
-    assert len(near) >= 3
-    for out in near:
-        assert out.p50 == out.resource.days_left.mid
-        for share_of_worlds, days in ((0.1, out.p10), (0.5, out.p50), (0.9, out.p90)):
+    """The median matches exactly, and a forecast up to each percentile's date returns that percentile."""
+    finite = [runout for runout in found.runouts if 0 < runout.p90 < float("inf")]
+    assert len(finite) >= 3
+    for runout in finite:
+        assert runout.p50 == runout.resource.days_left.mid
+        for probability, days in ((0.1, runout.p10), (0.5, runout.p50), (0.9, runout.p90)):
             by_then = grown(reference(), horizon=86_400 * days, growth=1.5, samples=WORLDS)
-            within = {(one.subject, one.resource): one.within_horizon for one in by_then}
-            assert within[out.resource.subject, out.resource.resource] == pytest.approx(
-                share_of_worlds, abs=2 / WORLDS
+            within = {(result.subject, result.resource): result.within_horizon for result in by_then}
+            assert within[runout.resource.subject, runout.resource.resource] == pytest.approx(
+                probability, abs=2 / WORLDS
             )
 
 
@@ -225,44 +225,44 @@ def test_an_exploration_stands_after_the_changes(report: Report) -> None:
 
 
 def test_the_plan_says_which_limits_bound_and_which_designs_each_rejected(found: Answers) -> None:
-    asked = limits(12, 2_300, ["etcd=0.99"], ["etcd-put=20ms"], ["etcd"])
-    searched = explore(
-        reference(), ["masters=3,5", "zones=3,regions"], asked=asked, load=100.0, samples=WORLDS
+    constraints = limits(12, 2_300, ["etcd=0.99"], ["etcd-put=20ms"], ["etcd"])
+    exploration = explore(
+        reference(), ["masters=3,5", "zones=3,regions"], asked=constraints, load=100.0, samples=WORLDS
     )
-    plan = capacity_plan(found, design="reference.yaml", exploration=searched)
+    plan = capacity_plan(found, design="reference.yaml", exploration=exploration)
     limit = {plain(row[0]): [plain(cell) for cell in row[1:]] for row in rows(plan, "What every design")}
     assert limit["budget"] == ["at most 2,300 USD per month (median)", "2", "1", "1", "rejects designs"]
     assert limit["max-latency etcd-put"] == ["p99 at most 20 ms", "2", "2", "1", "rejects designs"]
     assert limit["min-availability etcd"][1:] == ["0", "0", "0", "met by all designs"]
     assert "100 requests" in limit["load api-write"][0]
-    out = {
+    rejected = {
         plain(row[0]): [plain(cell) for cell in row[1:]] for row in rows(plan, "3 of 4 designs are rejected")
     }
-    assert {name: (by, too) for name, (by, _, too) in out.items()} == {
+    assert {name: (primary, others) for name, (primary, _, others) in rejected.items()} == {
         "masters=5": ("budget", ""),
         "zones=regions": ("max-latency etcd-put", ""),
         "masters=5, zones=regions": ("max-latency etcd-put", "budget"),
     }
-    assert "budget of 2,300" in out["masters=5"][1]
+    assert "budget of 2,300" in rejected["masters=5"][1]
     page = parsed(html(plan))
     assert numbers_of(" ".join(page.bare)) == []
     assert numbers_of_markdown(markdown(plan)) == [(x.text, x.target[1:]) for x in page.links if x.number]
 
 
 def test_a_change_is_shown_beside_the_design(report: Report) -> None:
-    beside = {plain(row[0]): row for row in rows(report, "The same questions")}
-    before, after = (plain(cell) for cell in beside["tron, downtime per year"][1:])
+    comparison = {plain(row[0]): row for row in rows(report, "The same questions")}
+    before, after = (plain(cell) for cell in comparison["tron, downtime per year"][1:])
     assert float(after.split()[0]) < float(before.split()[0])
-    assert "etcd, downtime per year" not in beside
+    assert "etcd, downtime per year" not in comparison
 
 
 def test_progress_counts_every_step() -> None:
-    told: list[tuple[int, int, str]] = []
+    updates: list[tuple[int, int, str]] = []
     other = {"far": changed(reference(), Change(distance=2.0))}
-    answers(reference(), samples=100, changed=other, progress=lambda *step: told.append(step))
-    *steps, last = told
+    answers(reference(), samples=100, changed=other, progress=lambda *step: updates.append(step))
+    *steps, last = updates
     assert [done for done, _, _ in steps] == list(range(len(steps)))
-    assert {count for _, count, _ in told} == {len(steps)} and last == (len(steps), len(steps), "")
+    assert {count for _, count, _ in updates} == {len(steps)} and last == (len(steps), len(steps), "")
     assert steps[0][2] == "latency of api-read" and steps[len(steps) // 2][2] == "far: latency of api-read"
 
 

@@ -1,4 +1,4 @@
-"""The bill against plain sums; the traffic against counting messages."""
+"""Check the bill against simple sums, and traffic estimates against message counts."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from meshlab.planning.explore import DIMENSIONS
 
 
 def item(bill: tuple[CostItem, ...], name: str) -> CostItem:
-    [one] = [line for line in bill if line.item == name]
-    return one
+    [match] = [line for line in bill if line.item == name]
+    return match
 
 
 def test_the_instances_are_their_list_price_times_the_hours_of_a_month() -> None:
@@ -31,8 +31,8 @@ def test_the_total_is_narrower_than_the_sum_of_the_bounds_and_about_the_sum_of_t
 
 def test_an_instance_type_without_a_price_says_what_is_missing() -> None:
     cluster = reference()
-    odd = cluster.with_component(replace(cluster.machine("master-1"), instance_type="m99.mega"))
-    line = item(monthly_cost(odd), "EC2 m99.mega")
+    unpriced = cluster.with_component(replace(cluster.machine("master-1"), instance_type="m99.mega"))
+    line = item(monthly_cost(unpriced), "EC2 m99.mega")
     assert "m99.mega" in line.source and line.to_dict()["monthly"] is None
     assert line.missing
 
@@ -54,12 +54,12 @@ def test_consensus_within_one_zone_crosses_nothing() -> None:
 
 
 def test_etcds_traffic_is_its_messages_counted() -> None:
-    """Two followers in other zones; ten heartbeats a second each with its answer; each write with its answer."""
-    draws = Draws(1_000, 0)
-    [etcd] = [f for f in flows(reference(), draws) if f.name == "etcd consensus"]
-    message = draws.traffic("etcd-heartbeat") + draws.traffic("packet-overhead")
-    writes = 6 * 0.1 + 2 * 0.5 + draws.traffic("other-write")
-    entry = draws.traffic("etcd-entry") + draws.traffic("packet-overhead")
+    """Two followers in other zones each acknowledge ten heartbeats per second and every write."""
+    sampler = Draws(1_000, 0)
+    [etcd] = [f for f in flows(reference(), sampler) if f.name == "etcd consensus"]
+    message = sampler.traffic("etcd-heartbeat") + sampler.traffic("packet-overhead")
+    writes = 6 * 0.1 + 2 * 0.5 + sampler.traffic("other-write")
+    entry = sampler.traffic("etcd-entry") + sampler.traffic("packet-overhead")
     month = 365.25 / 12 * 86_400
     assert etcd.bytes == pytest.approx(2 * month * (10 * 2 * message + writes * (entry + message)))
 
@@ -77,7 +77,7 @@ def test_an_endpoint_behind_a_load_balancer_pays_for_it() -> None:
 
 
 def test_a_chain_on_an_instance_pays_for_what_it_sends_and_not_for_transit() -> None:
-    """Solana sends 93 to 560 Mbps: 31 to 184 TB a month, at 5 to 9 cents a GB thousands of dollars."""
+    """Solana sends 93 to 560 Mbps, or 31 to 184 TB per month. At 5 to 9 cents per GB, that is thousands of USD."""
     cluster = reference()
     moved = cluster.with_component(replace(cluster.machine("worker-1"), instance_type="m6i.4xlarge"))
     bill = monthly_cost(moved)
@@ -96,26 +96,26 @@ def test_what_hidden_masters_send_is_paid_at_the_nat_gateway_too() -> None:
     for machine in cluster.control_plane:
         cluster = cluster.with_component(replace(machine, public_address=False))
     bill = monthly_cost(cluster)
-    out = sum(line.count for line in bill if line.item.endswith("out of the region"))
-    passed = item(bill, "NAT gateways, bytes")
-    assert passed.count == pytest.approx(out, rel=0.02)
-    assert passed.monthly.mid == pytest.approx(passed.count * 0.045, rel=0.02)
+    egress_gb = sum(line.count for line in bill if line.item.endswith("out of the region"))
+    nat_item = item(bill, "NAT gateways, bytes")
+    assert nat_item.count == pytest.approx(egress_gb, rel=0.02)
+    assert nat_item.monthly.mid == pytest.approx(nat_item.count * 0.045, rel=0.02)
 
 
 def test_a_mesh_at_rest_sends_by_pairs() -> None:
-    """Three masters in three zones: six directions between zones; nine from masters to workers, out of the region."""
-    draws = Draws(500, 0)
-    found = {f.crosses: f.bytes for f in flows(reference(), draws) if f.name == "KubeSpan at rest"}
-    each = draws.traffic("tunnel-idle") * 365.25 / 12 * 86_400
-    assert found["zones"] == pytest.approx(6 * each)
-    assert found["internet"] == pytest.approx(9 * each)
+    """Six directed control-plane pairs cross zones, and nine control-plane-to-worker pairs leave the region."""
+    sampler = Draws(500, 0)
+    by_boundary = {f.crosses: f.bytes for f in flows(reference(), sampler) if f.name == "KubeSpan at rest"}
+    per_pair = sampler.traffic("tunnel-idle") * 365.25 / 12 * 86_400
+    assert by_boundary["zones"] == pytest.approx(6 * per_pair)
+    assert by_boundary["internet"] == pytest.approx(9 * per_pair)
 
 
 def test_a_voter_made_anew_gets_the_whole_database_across_zones() -> None:
-    draws = Draws(500, 0)
-    [sync] = [f for f in flows(reference(), draws) if f.name == "etcd members made anew"]
+    sampler = Draws(500, 0)
+    [sync] = [f for f in flows(reference(), sampler) if f.name == "etcd members made anew"]
     assert sync.crosses == "zones"
-    # Each of three leaders has two followers elsewhere: two voters' worth, 0.05 to 1 GB each, up to 6 times a year.
+    # Any leader has two followers in other zones. Each receives 0.05 to 1 GB, up to 6 times a year.
     assert 0 < float(sync.bytes.min()) < float(sync.bytes.max()) < 2 * 1e9 * 6 / 12
 
 

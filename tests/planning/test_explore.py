@@ -1,4 +1,4 @@
-"""Exploring designs: facts that must hold whatever the numbers are, and the front against a naive twin."""
+"""Invariants of design exploration, and the Pareto front against a naive implementation."""
 
 from __future__ import annotations
 
@@ -30,9 +30,9 @@ YEAR = 31_557_600.0
 SMALL = ["masters=3,5", "zones=3,regions", "chain-replicas=1,2", "spare-workers=0,1", "tor=shared,own"]
 
 YEAR_AHEAD = Limits(horizon=12.0)
-"""The reference design lasts that long; within two years worker-1's memory may be used up."""
+"""The reference design meets this horizon; worker-1's memory may run out within two years."""
 FREE = Limits(horizon=0.0)
-"""Nothing is asked: a second replica of every chain would else be out, by the data centre's uplink."""
+"""With a horizon, the data centre's uplink would rule out a second replica of every chain."""
 
 
 @pytest.fixture(scope="module")
@@ -41,10 +41,12 @@ def found() -> Exploration:
 
 
 def only_machines_fail(topology: Topology, rate: float, repair: float) -> Topology:
-    """The same cluster in which machines are the only things that fail, all alike."""
+    """Give all machines the same reliability, and make every other component perfectly reliable."""
     for component in topology:
-        known = Reliability(rate, Distribution.constant(repair)) if component.kind == "machine" else None
-        topology = topology.with_component(replace(component, reliability=known))
+        reliability = (
+            Reliability(rate, Distribution.constant(repair)) if component.kind == "machine" else None
+        )
+        topology = topology.with_component(replace(component, reliability=reliability))
     return topology
 
 
@@ -53,8 +55,8 @@ def down(topology: Topology, service: str) -> float:
 
 
 def test_the_same_seed_gives_the_same_document_in_any_option_order(found: Exploration) -> None:
-    turned = explore(reference(), list(reversed(SMALL)), asked=FREE, samples=400)
-    assert turned.to_dict() == found.to_dict()
+    reordered = explore(reference(), list(reversed(SMALL)), asked=FREE, samples=400)
+    assert reordered.to_dict() == found.to_dict()
 
 
 def test_exploring_leaves_the_topology_as_it_was() -> None:
@@ -64,11 +66,11 @@ def test_exploring_leaves_the_topology_as_it_was() -> None:
 
 
 def test_the_front_is_what_a_naive_comparison_leaves(found: Exploration) -> None:
-    kept = [one for one in found.designs[1:] if one.rejected is None]
-    assert found.today.front == found.base.front  # today's is compared as it is said in full
-    points = objectives([one.measures for one in kept], found.services)
+    feasible = [candidate for candidate in found.designs[1:] if candidate.rejected is None]
+    assert found.today.front == found.base.front  # the refined baseline represents the current design
+    points = objectives([candidate.measures for candidate in feasible], found.services)
 
-    def beaten(i: int) -> bool:
+    def is_dominated(i: int) -> bool:
         for j, other in enumerate(points):
             no_worse = all(b <= a for a, b in zip(points[i], other, strict=True))
             better = any(b < a for a, b in zip(points[i], other, strict=True))
@@ -76,24 +78,25 @@ def test_the_front_is_what_a_naive_comparison_leaves(found: Exploration) -> None
                 return True
         return False
 
-    assert [not one.front for one in kept] == [beaten(i) for i in range(len(points))]
-    assert not any(one.front for one in found.designs if one.rejected)
+    assert [not candidate.front for candidate in feasible] == [is_dominated(i) for i in range(len(points))]
+    assert not any(candidate.front for candidate in found.designs if candidate.rejected)
 
 
 def test_who_dominates_is_on_the_front_and_no_worse_in_anything(found: Exploration) -> None:
     points = dict(
         zip(
-            (one.design.name for one in found.designs),
-            objectives([one.measures for one in found.designs], found.services),
+            (candidate.design.name for candidate in found.designs),
+            objectives([candidate.measures for candidate in found.designs], found.services),
             strict=True,
         )
     )
-    beaten = [one for one in found.designs if one.dominated_by]
-    assert beaten
-    for one in beaten:
-        assert found[str(one.dominated_by)].front
+    dominated = [candidate for candidate in found.designs if candidate.dominated_by]
+    assert dominated
+    for candidate in dominated:
+        assert found[str(candidate.dominated_by)].front
         assert all(
-            a <= b for a, b in zip(points[str(one.dominated_by)], points[one.design.name], strict=True)
+            a <= b
+            for a, b in zip(points[str(candidate.dominated_by)], points[candidate.design.name], strict=True)
         )
 
 
@@ -101,17 +104,17 @@ def test_who_dominates_is_on_the_front_and_no_worse_in_anything(found: Explorati
 @settings(max_examples=100, deadline=None)
 def test_the_front_of_any_points_is_not_dominated(points: list[tuple[int, ...]]) -> None:
     table = [tuple(float(x) for x in point) for point in points]
-    above = dominators(table)
-    for i, by in enumerate(above):
+    dominated_by = dominators(table)
+    for i, dominator in enumerate(dominated_by):
         better = [
             j
             for j, other in enumerate(table)
             if other != table[i] and all(a <= b for a, b in zip(other, table[i], strict=True))
         ]
-        assert (by is None) == (not better)
-        if by is not None:
-            assert by in better
-            assert above[by] is None
+        assert (dominator is None) == (not better)
+        if dominator is not None:
+            assert dominator in better
+            assert dominated_by[dominator] is None
 
 
 @pytest.mark.long
@@ -126,7 +129,7 @@ def test_five_masters_are_no_less_available_than_three_and_both_are_k_of_n(
     lost = {
         n: sum(math.comb(n, k) * p**k * (1 - p) ** (n - k) for k in range(n - n // 2, n + 1)) for n in (3, 5)
     }
-    # The inclusion of 1 - p in floating point leaves an absolute error of some 1e-16.
+    # Computing 1 - p in floating point leaves an absolute error of about 1e-16.
     assert down(three, "etcd") == pytest.approx(lost[3], rel=1e-9, abs=1e-15)
     assert down(five, "etcd") == pytest.approx(lost[5], rel=1e-9, abs=1e-15)
     assert down(five, "etcd") <= down(three, "etcd") + 1e-15
@@ -148,15 +151,15 @@ def test_a_second_replica_never_takes_availability(machine: float, site: float, 
 
 
 def test_a_shared_switch_costs_two_replicas_more_than_switches_of_their_own(found: Exploration) -> None:
-    own = found["chain-replicas=2, tor=own"]
+    dedicated = found["chain-replicas=2, tor=own"]
     shared = found["chain-replicas=2, tor=shared"]
     for chain in ("solana", "ethereum", "tron"):
-        assert own.measures.downtime[chain].point < shared.measures.downtime[chain].point
+        assert dedicated.measures.downtime[chain].point < shared.measures.downtime[chain].point
 
 
 def test_every_design_costs_something_and_more_machines_cost_more(found: Exploration) -> None:
-    for one in found.designs:
-        assert float(one.measures.cost.min()) > 0
+    for candidate in found.designs:
+        assert float(candidate.measures.cost.min()) > 0
     for name in ("masters=5, tor=shared", "chain-replicas=2, tor=shared"):
         assert (found[name].measures.cost > found.base.measures.cost).all()
 
@@ -164,25 +167,25 @@ def test_every_design_costs_something_and_more_machines_cost_more(found: Explora
 def test_today_is_what_the_other_commands_say() -> None:
     today = explore(reference(), ["masters=3"], samples=4_000).today
     exact = availability(reference())
-    for service, one in today.measures.downtime.items():
-        assert one.point == pytest.approx(exact[service].unavailability, rel=1e-9)
+    for service, downtime in today.measures.downtime.items():
+        assert downtime.point == pytest.approx(exact[service].unavailability, rel=1e-9)
     *_, total = monthly_cost(reference())
     shown = [today.measures.cost_quantile(p) for p in (0.05, 0.5, 0.95)]
     assert shown == pytest.approx([total.monthly.low, total.monthly.mid, total.monthly.high])
 
 
 def test_three_regions_are_30_to_90_ms_apart_and_etcd_gets_timers_for_it() -> None:
-    far = DIMENSIONS["zones"].change(reference(), "regions")
-    sites = {machine.site for machine in far.control_plane}
+    multi_region = DIMENSIONS["zones"].change(reference(), "regions")
+    sites = {machine.site for machine in multi_region.control_plane}
     assert len(sites) == 3
     for a in sites:
         for b in sites - {a}:
-            link = far.link_between(a, b)
+            link = multi_region.link_between(a, b)
             assert link is not None
             assert 0.030 <= 2 * link.latency.quantile(0.5) <= 0.090
             assert link.source
-    assert far.raft_group("etcd").heartbeat >= 0.1
-    assert far.raft_group("etcd").election >= 10 * 0.0714
+    assert multi_region.raft_group("etcd").heartbeat >= 0.1
+    assert multi_region.raft_group("etcd").election >= 10 * 0.0714
 
 
 def test_new_machines_have_names_and_addresses_of_their_own() -> None:
@@ -198,10 +201,11 @@ def test_erlangs_loss_is_the_truncated_poisson(servers: int, offered: float) -> 
 
 
 def test_a_spare_shortens_the_repair_as_a_simulation_of_the_machines_says() -> None:
-    """One spare, three workers that break often: the mean time until a chain serves again, told event by event.
+    """Simulate the mean outage of three frequently failing workers that share one spare.
 
-    80,000 failures; the mean has a standard error of about 0.5 %, the spare is lost to another in some 15 % of them;
-    4 % is beyond six standard errors. Machines go on failing while they are repaired, as Erlang's formula has it.
+    The spare is busy for about 15 % of the 80,000 failures. The mean has a standard error of about 0.5 %, so
+    the 4 % tolerance exceeds six standard errors. As Erlang's formula assumes, failures keep arriving during
+    repairs.
     """
     rate = 1 / 100_000
     repair = Distribution.lognormal(15_000.0, 0.8)
@@ -214,79 +218,85 @@ def test_a_spare_shortens_the_repair_as_a_simulation_of_the_machines_says() -> N
     from meshlab.parameters import Parameters
 
     with patch.object(Parameters, "distribution", lambda self, name: resync):
-        helped = spare_workers(cluster, "1")
-    found = [helped.machine(f"worker-{i}").reliability.repair.mean for i in (1, 2, 3)]  # type: ignore[union-attr]
+        with_spare = spare_workers(cluster, "1")
+    mean_repairs_s = [with_spare.machine(f"worker-{i}").reliability.repair.mean for i in (1, 2, 3)]  # type: ignore[union-attr]
 
     rng = np.random.default_rng(8)
     count = 80_000
     arrivals = np.cumsum(rng.exponential(1 / (3 * rate), count))
-    mended = np.asarray(repair.sample(rng, count))
+    repair_s = np.asarray(repair.sample(rng, count))
     takeover = rng.triangular(900, 1800, 5400, count)
     free_at = 0.0
     times = np.empty(count)
     for i in range(count):
         if arrivals[i] >= free_at:
-            free_at = arrivals[i] + mended[i]
-            times[i] = min(mended[i], takeover[i] + 2_000.0)
+            free_at = arrivals[i] + repair_s[i]
+            times[i] = min(repair_s[i], takeover[i] + 2_000.0)
         else:
-            times[i] = mended[i]
-    assert float(np.mean(found)) == pytest.approx(float(times.mean()), rel=0.04)
+            times[i] = repair_s[i]
+    assert float(np.mean(mean_repairs_s)) == pytest.approx(float(times.mean()), rel=0.04)
 
 
 def test_each_limit_that_is_missed_is_named_with_its_number() -> None:
-    def why(**asked: Any) -> dict[str, str]:
-        words = limits(
+    def find_reasons(**asked: Any) -> dict[str, str]:
+        constraints = limits(
             asked.get("horizon", 12.0),
             asked.get("budget"),
             asked.get("least", []),
             asked.get("most", []),
             ("etcd", "kubernetes-api"),
         )
-        answer = explore(reference(), ["zones=1,3,regions"], asked=words, samples=400)
-        return {one.design.name: one.rejected.reason for one in answer.designs if one.rejected}
+        result = explore(reference(), ["zones=1,3,regions"], asked=constraints, samples=400)
+        return {
+            candidate.design.name: candidate.rejected.reason
+            for candidate in result.designs
+            if candidate.rejected
+        }
 
-    assert "(22 minutes" in why(least=["etcd=0.99998"])["zones=1"]
-    assert set(why(most=["etcd-put=20ms"])) == {"zones=regions"}
-    assert "budget of 100" in why(budget=100.0)["today"]
-    assert "120-month horizon" in why(horizon=120.0)["today"]
+    assert "(22 minutes" in find_reasons(least=["etcd=0.99998"])["zones=1"]
+    assert set(find_reasons(most=["etcd-put=20ms"])) == {"zones=regions"}
+    assert "budget of 100" in find_reasons(budget=100.0)["today"]
+    assert "120-month horizon" in find_reasons(horizon=120.0)["today"]
 
 
 def test_what_does_not_fit_is_rejected_with_both_numbers() -> None:
     cluster = reference()
     small = cluster.with_component(replace(cluster.machine("worker-1"), memory=2.0**34))
-    answer = explore(small, ["masters=3"], samples=200)
-    rejected = answer.today.rejected
+    result = explore(small, ["masters=3"], samples=200)
+    rejected = result.today.rejected
     assert rejected is not None
     assert (rejected.constraint, rejected.limit) == ("fits", 2.0**34)
-    assert answer.recommendation.design is None
+    assert result.recommendation.design is None
 
 
 def test_a_limit_that_only_one_design_keeps_decides_the_recommendation() -> None:
-    asked = limits(12, None, ["etcd=0.999999"], [], ("etcd",))
-    advice = explore(reference(), ["zones=3,regions", "masters=3,5"], asked=asked, samples=400).recommendation
+    constraints = limits(12, None, ["etcd=0.999999"], [], ("etcd",))
+    advice = explore(
+        reference(), ["zones=3,regions", "masters=3,5"], asked=constraints, samples=400
+    ).recommendation
     assert advice.design == "zones=regions"
     assert "misses a requirement" in advice.why
     assert advice.buys is not None
     assert advice.buys.saved["etcd"].low > 0
-    assert advice.buys.quicker["etcd-put"].low > 0.1  # it is slower, and that is said
+    assert advice.buys.quicker["etcd-put"].low > 0.1  # the slowdown is reported
 
 
 def test_nothing_is_recommended_that_makes_something_worse_without_being_asked() -> None:
     advice = explore(reference(), ["zones=3,regions"], asked=YEAR_AHEAD, samples=400).recommendation
     assert advice.design == "today"
-    [far] = advice.alternatives
-    assert "--max-latency" in far.why
+    [multi_region] = advice.alternatives
+    assert "--max-latency" in multi_region.why
 
 
 def test_a_difference_is_narrower_than_the_two_intervals_apart() -> None:
-    """Common random numbers: what one spare saves is surer than either design's downtime."""
-    answer = explore(reference(), ["spare-workers=0,1"], asked=YEAR_AHEAD, samples=400)
-    buys = answer.recommendation.buys
-    assert buys is not None
-    costs = answer["spare-workers=1"].measures.cost
-    apart = np.quantile(costs, 0.95) - np.quantile(answer.today.measures.cost, 0.05)
-    assert buys.costs.high < apart
-    assert buys.sure == 1.0
+    """With common random numbers, the difference is more certain than either design's value."""
+    result = explore(reference(), ["spare-workers=0,1"], asked=YEAR_AHEAD, samples=400)
+    comparison = result.recommendation.buys
+    assert comparison is not None
+    costs = result["spare-workers=1"].measures.cost
+    unpaired_bound = np.quantile(costs, 0.95) - np.quantile(result.today.measures.cost, 0.05)
+    assert comparison.costs.high < unpaired_bound
+    assert comparison.sure == 1.0
 
 
 def test_bad_words_say_what_was_meant() -> None:
@@ -314,9 +324,9 @@ def test_a_spec_with_switches_of_its_own_is_not_given_others() -> None:
 
 def test_a_wider_way_out_carries_what_a_second_replica_of_every_chain_brings() -> None:
     year = Limits(horizon=12)
-    found = explore(reference(), ["chain-replicas=2", "uplink=1Gbps,10Gbps"], asked=year, samples=1_000)
-    narrow = found["chain-replicas=2"]
-    wide = found["chain-replicas=2, uplink=10Gbps"]
+    result = explore(reference(), ["chain-replicas=2", "uplink=1Gbps,10Gbps"], asked=year, samples=1_000)
+    narrow = result["chain-replicas=2"]
+    wide = result["chain-replicas=2, uplink=10Gbps"]
     assert narrow.rejected is not None
     assert "--vary uplink=" in narrow.rejected.reason
     assert wide.rejected is None
@@ -324,53 +334,51 @@ def test_a_wider_way_out_carries_what_a_second_replica_of_every_chain_brings() -
 
 
 def test_more_memory_lasts_longer_and_is_paid_for() -> None:
-    """As drawn, worker-1's memory may be used up within two years; the rejection says what to try."""
-    found = explore(reference(), ["worker-memory=1x,1.5x"], samples=2_000)
-    today = found.today
-    more = found["worker-memory=1.5x"]
+    """In the reference spec, worker-1's memory may run out within two years. The rejection suggests a fix."""
+    result = explore(reference(), ["worker-memory=1x,1.5x"], samples=2_000)
+    today = result.today
+    larger = result["worker-memory=1.5x"]
     assert today.rejected is not None and today.rejected.constraint == "horizon"
     assert "worker-1's memory" in today.rejected.reason and "--vary worker-memory=" in today.rejected.reason
-    assert more.rejected is None
-    paid = (
-        more.measures.cost_mid - today.measures.cost_mid
-    )  # 256 GiB, and 64 beyond what worker-2's kind comes with
-    assert 320 * 4 / 60 < paid < 320 * 20 / 36
-    assert found.recommendation.design == "worker-memory=1.5x"
+    assert larger.rejected is None
+    # The bill adds 256 GiB, plus 64 GiB beyond the memory included in worker-2's server size.
+    extra_cost = larger.measures.cost_mid - today.measures.cost_mid
+    assert 320 * 4 / 60 < extra_cost < 320 * 20 / 36
+    assert result.recommendation.design == "worker-memory=1.5x"
 
 
 @pytest.mark.long
 @pytest.mark.nightly
 def test_the_default_set_has_what_todays_design_runs_out_of() -> None:
     lasting = explore(reference(), (), asked=Limits(horizon=12), samples=300)
-    assert not any("worker-memory" in one.design.choices for one in lasting.designs)
-    found = explore(reference(), (), asked=Limits(horizon=26), samples=1_000)
-    assert any(one.design.choices.get("worker-memory") == "1.5x" for one in found.designs)
-    assert (
-        found.recommendation.design == "worker-memory=1.5x, tor=shared"
-    )  # one zone for all is cheaper, and goes down more
+    assert not any("worker-memory" in candidate.design.choices for candidate in lasting.designs)
+    result = explore(reference(), (), asked=Limits(horizon=26), samples=1_000)
+    assert any(candidate.design.choices.get("worker-memory") == "1.5x" for candidate in result.designs)
+    # A single zone would be cheaper, but has more downtime.
+    assert result.recommendation.design == "worker-memory=1.5x, tor=shared"
 
 
 def test_a_switch_each_is_no_advice_where_every_chain_has_one_machine() -> None:
-    """It saves a hundred-thousandth of a minute of mesh a year, surely, for two hundred dollars a month."""
+    """Dedicated switches reliably save 1e-5 minutes of mesh downtime per year, for 200 USD per month."""
     advice = explore(reference(), ["tor=shared,own"], asked=YEAR_AHEAD, samples=400).recommendation
     assert advice.design == "today"
 
 
 def test_todays_p99_is_the_latency_commands() -> None:
     today = explore(reference(), ["masters=3"], samples=2_000).today
-    for kind, one in today.measures.latency.items():
-        found = latency(reference(), kind).p99
-        assert (one.p99, one.low, one.high) == pytest.approx((found.value, found.low, found.high))
+    for kind, tail in today.measures.latency.items():
+        expected = latency(reference(), kind).p99
+        assert (tail.p99, tail.low, tail.high) == pytest.approx((expected.value, expected.low, expected.high))
 
 
 def test_the_first_exhaustion_is_no_later_than_any_and_as_early_as_the_draws_say() -> None:
-    """A second way: the five resources that come first, drawn with numpy's own triangles; 20,000 worlds each.
+    """Sample the five earliest resources independently with NumPy, 20,000 times each.
 
-    The medians have standard errors below 1 %; they may differ by 4 %, and by what the other resources take away.
+    The medians have standard errors below 1 %. The tolerance allows 4 %, plus the effect of the omitted resources.
     """
     measures = Measurer(20_000, 0)(reference())
     rows = forecast(reference())
-    assert measures.exhaustion_quantile(0.5) <= min(one.days_left.mid for one in rows) / 30.4375
+    assert measures.exhaustion_quantile(0.5) <= min(resource.days_left.mid for resource in rows) / 30.4375
     rng = np.random.default_rng(6)
     draw = lambda low, mid, high: rng.triangular(low, mid, high, 20_000)  # noqa: E731
     memory = (512 - 384 - 0.375) / 384 / draw(0, 0.1, 0.22) * 12
@@ -384,8 +392,8 @@ def test_the_first_exhaustion_is_no_later_than_any_and_as_early_as_the_draws_say
         (draw(5, 15, 50), draw(0, 0.12, 0.5)),
         (draw(1, 5, 20), draw(0, 0.24, 0.38)),
     )
-    way_out = (1000 - sum(now for now, _ in chains)) / sum(now * share for now, share in chains) * 12
-    first = float(np.median(np.minimum.reduce([memory, disk, cores, quota, way_out])))
+    uplink = (1000 - sum(rate for rate, _ in chains)) / sum(rate * growth for rate, growth in chains) * 12
+    first = float(np.median(np.minimum.reduce([memory, disk, cores, quota, uplink])))
     assert measures.exhaustion_quantile(0.5) < first * 1.01
     assert measures.exhaustion_quantile(0.5) == pytest.approx(first, rel=0.06)
 
@@ -393,8 +401,8 @@ def test_the_first_exhaustion_is_no_later_than_any_and_as_early_as_the_draws_say
 @pytest.mark.parametrize("missing", ["dc-1", "us-east-1", "vault", "us-east-1b"])
 def test_a_design_without_a_part_is_explored_by_what_is_left(missing: str) -> None:
     cluster = reference().without(missing)
-    known = dimensions(cluster)
-    name = next(iter(known))
-    found = explore(cluster, [f"{name}={known[name][-1]}"], samples=200)
-    assert found.to_dict()["designs"]
-    assert found.today.design.choices[name] == DIMENSIONS[name].today(cluster)
+    choices = dimensions(cluster)
+    name = next(iter(choices))
+    result = explore(cluster, [f"{name}={choices[name][-1]}"], samples=200)
+    assert result.to_dict()["designs"]
+    assert result.today.design.choices[name] == DIMENSIONS[name].today(cluster)

@@ -1,4 +1,4 @@
-"""Designs compared under load: the p99 of each is the latency model's own, and what cannot carry it is out."""
+"""Design exploration under load: p99 values match the latency model, and overloaded designs are rejected."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from meshlab.planning.latency import latency
 from meshlab.planning.sampling import WORLDS
 
 BEYOND = 1_550.0
-"""More than Vault carries on three masters of two usable cores each, less than it carries on the workers."""
+"""Vault sustains this rate on the workers, but not on three control-plane nodes with two usable cores each."""
 FREE = Limits(horizon=0.0)
 
 
@@ -26,60 +26,64 @@ def busy() -> Exploration:
 
 
 def by_hand(topology: Topology, kind: str) -> float:
-    """What the first station of a kind carries at most, from the latency model at rest."""
+    """Return the highest sustainable rate of a request type, according to the latency model."""
     return latency(topology, kind, samples=200).most
 
 
 def test_at_rest_is_what_is_asked_when_no_load_is_named() -> None:
-    named = explore(reference(), ["masters=3,5"], load=0.0, samples=600).to_dict()
-    assert named == explore(reference(), ["masters=3,5"], samples=600).to_dict()
-    assert named["load_per_s"] == 0.0
-    at_rest = latency(reference(), "api-write").p99
-    assert named["designs"][0]["latency_p99_s"]["api-write"] == pytest.approx(
-        {"value": at_rest.value, "low": at_rest.low, "high": at_rest.high}
+    explicit = explore(reference(), ["masters=3,5"], load=0.0, samples=600).to_dict()
+    assert explicit == explore(reference(), ["masters=3,5"], samples=600).to_dict()
+    assert explicit["load_per_s"] == 0.0
+    idle = latency(reference(), "api-write").p99
+    assert explicit["designs"][0]["latency_p99_s"]["api-write"] == pytest.approx(
+        {"value": idle.value, "low": idle.low, "high": idle.high}
     )
 
 
 def test_todays_p99_is_the_latency_commands_at_that_load_and_others_differ_by_the_same_worlds() -> None:
     far = DIMENSIONS["zones"].change(reference(), "regions")
-    found = explore(reference(), ["zones=3,regions"], load=400.0, samples=600)
-    for kind, waiting in found.today.measures.latency.items():
-        own, few, farther = (
-            latency(topology, kind, load=400.0, samples=worlds).p99
-            for topology, worlds in ((reference(), WORLDS), (reference(), 600), (far, 600))
+    result = explore(reference(), ["zones=3,regions"], load=400.0, samples=600)
+    for kind, tail in result.today.measures.latency.items():
+        precise, coarse, farther = (
+            latency(topology, kind, load=400.0, samples=samples).p99
+            for topology, samples in ((reference(), WORLDS), (reference(), 600), (far, 600))
         )
-        assert (waiting.p99, waiting.low, waiting.high) == pytest.approx((own.value, own.low, own.high))
-        shown = found["zones=regions"].measures.latency[kind].p99
-        assert shown == pytest.approx(own.value + farther.value - few.value)
-    at_rest = explore(reference(), ["zones=3,regions"], samples=600)
-    assert found.today.measures.latency["etcd-put"].p99 > at_rest.today.measures.latency["etcd-put"].p99
+        assert (tail.p99, tail.low, tail.high) == pytest.approx((precise.value, precise.low, precise.high))
+        shown = result["zones=regions"].measures.latency[kind].p99
+        assert shown == pytest.approx(precise.value + farther.value - coarse.value)
+    idle = explore(reference(), ["zones=3,regions"], samples=600)
+    assert result.today.measures.latency["etcd-put"].p99 > idle.today.measures.latency["etcd-put"].p99
 
 
 def test_what_cannot_carry_the_load_is_rejected_by_it(busy: Exploration) -> None:
-    most = by_hand(reference(), "vault-write")
-    assert most < BEYOND < by_hand(DIMENSIONS["vault"].change(reference(), "workers"), "vault-write")
-    out = busy.today.rejected
-    assert out is not None
-    assert (out.constraint, out.value, out.limit) == ("load vault-write", pytest.approx(most), BEYOND)
-    assert all(part in out.reason for part in ("Vault", "1,550 vault-write", f"{most:,.0f}"))
+    max_rate = by_hand(reference(), "vault-write")
+    assert max_rate < BEYOND < by_hand(DIMENSIONS["vault"].change(reference(), "workers"), "vault-write")
+    violation = busy.today.rejected
+    assert violation is not None
+    assert (violation.constraint, violation.value, violation.limit) == (
+        "load vault-write",
+        pytest.approx(max_rate),
+        BEYOND,
+    )
+    assert all(part in violation.reason for part in ("Vault", "1,550 vault-write", f"{max_rate:,.0f}"))
     assert busy["vault=workers"].rejected is None
     assert busy.recommendation.design == "vault=workers"
-    assert out.reason in busy.recommendation.why
+    assert violation.reason in busy.recommendation.why
 
 
 def test_the_load_comes_before_limits_that_are_missed_by_more(busy: Exploration) -> None:
-    asked = limits(12, 1.0, [], ["vault-write=1us"], [])
-    found = explore(reference(), ["vault=masters"], asked=asked, load=BEYOND, samples=600)
-    assert [miss.constraint for miss in found.today.missed] == ["load vault-write", "budget"]
-    kept = explore(reference(), ["vault=masters"], asked=asked, load=100.0, samples=600).today
-    assert [miss.constraint for miss in kept.missed] == ["max-latency vault-write", "budget"]
+    constraints = limits(12, 1.0, [], ["vault-write=1us"], [])
+    result = explore(reference(), ["vault=masters"], asked=constraints, load=BEYOND, samples=600)
+    assert [violation.constraint for violation in result.today.missed] == ["load vault-write", "budget"]
+    unsaturated = explore(reference(), ["vault=masters"], asked=constraints, load=100.0, samples=600).today
+    assert [violation.constraint for violation in unsaturated.missed] == ["max-latency vault-write", "budget"]
 
 
 def test_a_saturated_design_is_told_without_an_infinity(busy: Exploration) -> None:
     document = json.loads(json.dumps(busy.to_dict(), allow_nan=False))
-    waiting = document["designs"][0]["latency_p99_s"]["vault-write"]
-    assert waiting["value"] is None and waiting["saturated"] == "Vault"
-    assert waiting["at_most_per_s"] == pytest.approx(by_hand(reference(), "vault-write"))
+    tail = document["designs"][0]["latency_p99_s"]["vault-write"]
+    assert tail["value"] is None and tail["saturated"] == "Vault"
+    assert tail["at_most_per_s"] == pytest.approx(by_hand(reference(), "vault-write"))
     shown = dict(zip(columns(busy), row(busy.today, busy), strict=True))
     assert shown["vault-write p99 under load"] == "saturates at 1,463 requests/s"
     assert shown["verdict"] == "rejected: load vault-write"
@@ -87,17 +91,19 @@ def test_a_saturated_design_is_told_without_an_infinity(busy: Exploration) -> No
 
 
 def test_no_difference_to_a_p99_that_there_is_not(busy: Exploration) -> None:
-    buys = busy.recommendation.buys
-    assert buys is not None
-    assert set(buys.quicker) == {"api-write", "etcd-put"}
-    assert all(math.isfinite(one.low) and math.isfinite(one.high) for one in buys.quicker.values())
+    comparison = busy.recommendation.buys
+    assert comparison is not None
+    assert set(comparison.quicker) == {"api-write", "etcd-put"}
+    assert all(
+        math.isfinite(change.low) and math.isfinite(change.high) for change in comparison.quicker.values()
+    )
 
 
 def test_where_no_design_carries_the_load_none_is_recommended() -> None:
-    found = explore(reference(), ["masters=3,5"], asked=FREE, load=1e6, samples=200)
-    assert found.recommendation.design is None
-    assert {one.rejected.constraint for one in found.designs if one.rejected} == {"load vault-write"}
-    assert {one.constraint: one.verdict for one in bounds(found)} == {
+    result = explore(reference(), ["masters=3,5"], asked=FREE, load=1e6, samples=200)
+    assert result.recommendation.design is None
+    assert {entry.rejected.constraint for entry in result.designs if entry.rejected} == {"load vault-write"}
+    assert {entry.constraint: entry.verdict for entry in bounds(result)} == {
         "fits": "met by all designs",
         "load api-write": "every design that fails this requirement was already rejected for another reason",
         "load vault-write": "rejects designs",
@@ -112,6 +118,6 @@ def test_a_load_that_is_none_is_refused(load: float) -> None:
 
 
 def test_a_limit_on_requests_that_nothing_answers_is_refused() -> None:
-    asked = limits(24, None, [], ["vault-write=50ms"], [])
+    constraints = limits(24, None, [], ["vault-write=50ms"], [])
     with pytest.raises(InputError, match=r"vault-write: .*does not serve"):
-        explore(reference().without("vault"), ["masters=3"], asked=asked, samples=200)
+        explore(reference().without("vault"), ["masters=3"], asked=constraints, samples=200)

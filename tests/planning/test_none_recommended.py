@@ -1,4 +1,4 @@
-"""A search in which no design keeps to the limits says so at once, why, and which comes nearest."""
+"""Output of a design search in which no design meets the constraints."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from meshlab.planning.report import Answers, Table, answers, capacity_plan
 from meshlab.planning.report.document import plain
 
 LONGEST = 200
-"""Characters of a line: two lines of a terminal, three where it is narrow."""
+"""Two terminal lines, or three in a narrow terminal."""
 
 
 @pytest.fixture(scope="module")
 def none() -> Exploration:
-    asked = limits(24, 2_300, [], [], [])
-    return explore(reference(), ["masters=3,5", "spare-workers=0,1"], asked=asked, samples=400)
+    constraints = limits(24, 2_300, [], [], [])
+    return explore(reference(), ["masters=3,5", "spare-workers=0,1"], asked=constraints, samples=400)
 
 
 @pytest.fixture(scope="module")
@@ -27,10 +27,10 @@ def found() -> Answers:
 
 def test_the_nearest_misses_the_fewest_limits_and_those_by_least(none: Exploration) -> None:
     assert none.recommendation.design is None
-    near = none.recommendation.nearest
-    assert near is not None and near.design == "today"  # a few weeks of memory; the others the budget too
-    assert near.misses == ("horizon", "n+1")
-    assert len(none.today.missed) == 2 and all(len(one.missed) == 3 for one in none.designs[1:])
+    closest = none.recommendation.nearest
+    assert closest is not None and closest.design == "today"  # the others also exceed the budget
+    assert closest.misses == ("horizon", "n+1")
+    assert len(none.today.missed) == 2 and all(len(design.missed) == 3 for design in none.designs[1:])
     assert none.to_dict()["recommendation"]["nearest"]["design"] == "today"
 
 
@@ -38,7 +38,9 @@ def test_each_limit_has_one_line_with_its_count(none: Exploration) -> None:
     counts = rejected_by(none)
     assert sum(counts.values()) == len(none.designs) == 4
     lines = rejections(none)
-    assert [line.split(";")[0] for line in lines] == [f"{n} rejected by {what}" for what, n in counts.items()]
+    assert [line.split(";")[0] for line in lines] == [
+        f"{n} rejected by {constraint}" for constraint, n in counts.items()
+    ]
 
 
 def test_no_line_is_longer_than_somebody_reads(none: Exploration) -> None:
@@ -51,20 +53,20 @@ def test_no_line_is_longer_than_somebody_reads(none: Exploration) -> None:
 
 
 def test_the_plans_answer_says_it_on_its_first_page(none: Exploration, found: Answers) -> None:
-    told = first_table(found, none)["Which design?"]
-    assert told[0] == "✖ none"
-    assert told[1].startswith("None of 4 designs")
-    assert all(miss.constraint in told[1] and miss.reason in told[1] for miss in none.today.missed)
+    cells = first_table(found, none)["Which design?"]
+    assert cells[0] == "✖ none"
+    assert cells[1].startswith("None of 4 designs")
+    assert all(miss.constraint in cells[1] and miss.reason in cells[1] for miss in none.today.missed)
 
 
 def test_the_plans_answer_names_the_design_to_build_with_gain_and_price(found: Answers) -> None:
-    searched = explore(reference(), ["spare-workers=0,1"], asked=limits(12, None, [], [], []), samples=400)
-    buys = searched.recommendation.buys
-    assert buys is not None
-    mark, line = first_table(found, searched)["Which design?"]
+    exploration = explore(reference(), ["spare-workers=0,1"], asked=limits(12, None, [], [], []), samples=400)
+    comparison = exploration.recommendation.buys
+    assert comparison is not None
+    mark, line = first_table(found, exploration)["Which design?"]
     assert mark == "▲ another"
     assert line.startswith("One spare worker (spare-workers=1), out of 2 designs: 121 min (")
-    assert f"solana, ethereum, tron, for {buys.costs.mid:+,.0f} USD per month" in line
+    assert f"solana, ethereum, tron, for {comparison.costs.mid:+,.0f} USD per month" in line
     stay = explore(reference(), ["masters=3,5"], asked=limits(12, None, [], [], []), samples=400)
     assert first_table(found, stay)["Which design?"][0] == "● as it is"
 

@@ -1,4 +1,4 @@
-"""The plan as a document for somebody who decides: first what to do, then why, and sources that can be followed."""
+"""The capacity plan as a decision document: recommendations first, then reasons and traceable sources."""
 
 from __future__ import annotations
 
@@ -81,20 +81,20 @@ def test_what_to_do_is_a_list_with_errors_first_and_what_is_left_counted(
     assert "spare-workers=1" in rows[errors + 1][1]
     assert all(row[3] == "not priced" for row in rows[:errors])
     assert any(row[1].startswith("Increase worker-1's memory within ") for row in rows)
-    more = sum(f.severity == "warning" for f in found.findings) + errors + 3 - len(rows)
-    assert f"; {more} more " in plain(table.caption)
+    omitted = sum(f.severity == "warning" for f in found.findings) + errors + 3 - len(rows)
+    assert f"; {omitted} more " in plain(table.caption)
 
 
 def test_a_design_held_beside_is_a_proposal_with_its_price(found: Answers) -> None:
-    roomy = replace(reference().machine("worker-1"), memory=768 * 2.0**30)
-    other = answers(reference().with_component(roomy), samples=300)
+    larger = replace(reference().machine("worker-1"), memory=768 * 2.0**30)
+    other = answers(reference().with_component(larger), samples=300)
     plan = capacity_plan(replace(found, changed={"more memory": other}))
     [table] = [block for block in plan.sections[1].blocks if isinstance(block, Table)]
     rows = {plain(row[1]): [plain(cell) for cell in row[2:]] for row in table.rows}
-    more = other.total.monthly.mid - found.total.monthly.mid
+    extra_cost = other.total.monthly.mid - found.total.monthly.mid
     assert rows["Consider more memory"] == [
         "no change in downtime; see the design comparison for other differences",
-        f"{more:+,.0f}",
+        f"{extra_cost:+,.0f}",
     ]
 
 
@@ -108,10 +108,10 @@ def test_no_word_of_the_model_stands_where_a_manager_reads(plan: Report) -> None
 def test_a_quorum_that_one_region_ends_is_not_simply_safe(plan: Report, found: Answers) -> None:
     [table] = [block for block in plan.sections[0].blocks if isinstance(block, Table)]
     rows = {plain(row[0]): row for row in table.rows}
-    assert any(one.now.breakers for one in found.advice)
+    assert any(group.now.breakers for group in found.advice)
     assert plain(rows["Is a quorum safe?"][1]) == "▲ look at it"
-    told = plain(rows["Is a quorum safe?"][2])
-    assert "any 1 of its 3 voters" in told and "loses quorum if us-east-1" in told
+    text = plain(rows["Is a quorum safe?"][2])
+    assert "any 1 of its 3 voters" in text and "loses quorum if us-east-1" in text
 
 
 def test_every_code_of_the_tables_and_of_the_reference_design_has_a_document() -> None:
@@ -122,30 +122,28 @@ def test_every_code_of_the_tables_and_of_the_reference_design_has_a_document() -
         with data_file(f"{name}.csv").open(newline="", encoding="utf-8") as file:
             texts += [row["source"] for row in csv.DictReader(file)]
     texts.append(data_file("reference.yaml").read_text(encoding="utf-8"))
-    cited = {found for text in texts for found in code.findall(text)}
+    cited = {key for text in texts for key in code.findall(text)}
     assert len(cited) > 50
-    assert {
-        one for one in cited if one not in known and one.split()[0] not in known and not named(one)
-    } == set()
-    assert all(one.title and (one.url.startswith("https://") or not one.url) for one in known.values())
-    assert all(
-        one.url or one.title.startswith("meshlab estimate") or "no URL" in one.title for one in known.values()
-    )  # where there is no address, that is said
+    unresolved = {key for key in cited if key not in known and key.split()[0] not in known and not named(key)}
+    assert unresolved == set()
+    for document in known.values():
+        assert document.title and (document.url.startswith("https://") or not document.url)
+        assert document.url or document.title.startswith("meshlab estimate") or "no URL" in document.title
 
 
 def named(group: str) -> bool:
-    """Whether a group of codes stands alone in a text that goes on in words of its own."""
-    return any(one.startswith(f"{group} ") for one in documents())
+    """Return whether the text is the first word of a source key, which sources may follow with free text."""
+    return any(key.startswith(f"{group} ") for key in documents())
 
 
 def test_a_number_is_followed_to_a_document_and_not_to_a_code(plan: Report) -> None:
     page = html(plan)
-    ledger = page[page.index("<h3>Sources</h3>") :]
-    assert not re.search(r"\b[A-HT]\.(aws|etcd|solana|ethereum|tron|k8s|vault)\b", ledger)
-    assert not re.search(r"\[[SDREMT]\]", ledger)
-    outside = [link for link in parsed(page).links if link.target.startswith("https://")]
-    assert len(outside) > 10 and not any(link.number for link in outside)
-    assert "https://aws.amazon.com/ec2/pricing/on-demand/" in {link.target for link in outside}
+    sources_html = page[page.index("<h3>Sources</h3>") :]
+    assert not re.search(r"\b[A-HT]\.(aws|etcd|solana|ethereum|tron|k8s|vault)\b", sources_html)
+    assert not re.search(r"\[[SDREMT]\]", sources_html)
+    external = [link for link in parsed(page).links if link.target.startswith("https://")]
+    assert len(external) > 10 and not any(link.number for link in external)
+    assert "https://aws.amazon.com/ec2/pricing/on-demand/" in {link.target for link in external}
     assert "https://aws.amazon.com/ec2/pricing/on-demand/" in markdown(plan)
 
 
@@ -185,14 +183,14 @@ def test_a_minimum_without_a_recommendation_has_no_range(plan: Report) -> None:
 
 @pytest.mark.parametrize("kind", ["cost", "availability", "latency", "runout"])
 def test_no_word_of_a_picture_is_clipped(found: Answers, kind: str) -> None:
-    """With names as long as some cluster has them."""
+    """Use item names as long as those in real clusters."""
     from matplotlib.backends.backend_agg import FigureCanvasAgg
 
-    long = [replace(one, item=f"{one.item}, of the second hall in the north") for one in found.bill]
+    long_items = [replace(line, item=f"{line.item}, of the second hall in the north") for line in found.bill]
     draw = {
         "cost": cost_figure, "availability": availability_figure, "latency": latency_figure, "runout": runout_figure,
     }[kind]  # fmt: skip
-    figure = draw(replace(found, bill=tuple(long)))
+    figure = draw(replace(found, bill=tuple(long_items)))
     canvas = FigureCanvasAgg(figure)
     canvas.draw()
     width = figure.get_figwidth() * figure.dpi
@@ -213,10 +211,10 @@ def test_two_pages_of_one_plan_are_drawn_once_and_told_step_by_step(
     drawn: list[str] = []
     draw = cost_figure
     monkeypatch.setattr(plan_figures, "cost_figure", lambda a: drawn.append("cost") or draw(a))
-    told: list[tuple[int, int, str]] = []
+    updates: list[tuple[int, int, str]] = []
     files = [tmp_path / "plan.html", tmp_path / "plan.md"]
-    page, text = write_plans(found, files, progress=lambda *step: told.append(step))
+    page, text = write_plans(found, files, progress=lambda *step: updates.append(step))
     assert drawn == ["cost"]
     assert (page.files[0], text.files[0]) == tuple(files) and page.report == text.report
-    assert [what for _, _, what in told][-3:] == ["plan.html", "plan.md", ""]
-    assert [done for done, _, _ in told] == list(range(len(told))) and told[-1][:2] == (7, 7)
+    assert [label for _, _, label in updates][-3:] == ["plan.html", "plan.md", ""]
+    assert [done for done, _, _ in updates] == list(range(len(updates))) and updates[-1][:2] == (7, 7)

@@ -1,4 +1,4 @@
-"""Commit latency and fits against closed forms."""
+"""Check commit latency and capacity checks against closed forms."""
 
 from __future__ import annotations
 

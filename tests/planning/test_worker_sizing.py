@@ -15,7 +15,7 @@ DAY = date(2027, 1, 1)
 
 
 def lab(replicas=6, **machine):
-    """Three workers, each with room for two of the pods."""
+    """Return a cluster with three workers, each of which fits two of the pods."""
     cluster = meshlab.new_cluster("lab", cores=8, memory="16GiB", **machine)
     return cluster.add_workload("shop", replicas=replicas, memory="6GiB")
 
@@ -43,8 +43,12 @@ def fix(cluster):
 
 @pytest.mark.parametrize(("replicas", "added"), [(5, 1), (6, 1), (7, 2), (40, 18)])
 def test_the_fix_adds_just_enough_workers(replicas, added):
-    found = fix(lab(replicas, monthly_cost=40))
-    assert (len(found["added"]), found["resized"], found["costs_more_per_month"]) == (added, [], 40 * added)
+    result = fix(lab(replicas, monthly_cost=40))
+    assert (len(result["added"]), result["resized"], result["costs_more_per_month"]) == (
+        added,
+        [],
+        40 * added,
+    )
 
 
 def test_a_cluster_with_spare_capacity_needs_no_fix():
@@ -67,19 +71,19 @@ def test_unknown_sizes_give_no_recommendation():
 
 
 def test_a_pod_larger_than_every_node_needs_a_resize_whose_price_is_unknown():
-    found = fix(lab(2, monthly_cost=40).update("shop", memory="20GiB"))
-    assert (found["size"], found["added"], found["costs_more_per_month"]) == ("1.5x-memory", [], None)
+    result = fix(lab(2, monthly_cost=40).update("shop", memory="20GiB"))
+    assert (result["size"], result["added"], result["costs_more_per_month"]) == ("1.5x-memory", [], None)
 
 
 def test_new_workers_join_the_pool_that_the_pending_pods_select():
     cluster = lab(1, monthly_cost=40).add_machine("gpu-1", like="worker-1", labels={"node_pool": "gpu"})
     cluster = cluster.add_workload("model", memory="4GiB", node_selector="node_pool=gpu")
-    assert [one["like"] for one in fix(cluster)["added"]] == ["gpu-1"]
+    assert [worker["like"] for worker in fix(cluster)["added"]] == ["gpu-1"]
 
 
 def test_a_pod_beyond_every_size_has_no_fix():
-    found = lab().update("shop", memory="1TiB").size_workers().to_dict()
-    assert (found["status"], found["fix"], found["covered_domains"]) == ("lost", None, [])
+    result = lab().update("shop", memory="1TiB").size_workers().to_dict()
+    assert (result["status"], result["fix"], result["covered_domains"]) == ("lost", None, [])
 
 
 def test_workers_in_one_zone_get_a_peer_in_another():
@@ -89,7 +93,7 @@ def test_workers_in_one_zone_get_a_peer_in_another():
 
 def test_a_zonal_volume_needs_a_second_worker_in_its_zone():
     cluster = in_aws().add_workload("db", machines="node-2", memory="4GiB", storage="10GiB", volume="zonal")
-    assert [one["zone"] for one in fix(cluster)["added"]] == ["us-east-1b"]
+    assert [worker["zone"] for worker in fix(cluster)["added"]] == ["us-east-1b"]
 
 
 @pytest.mark.parametrize(
@@ -113,16 +117,18 @@ def test_no_uniform_count_and_size_is_cheaper(seed):
     prices = []
     for size in ("1x", "m6i.2xlarge"):
         designs = (workers.with_count(workers.with_size(cluster, size), str(n)) for n in range(3, 20))
-        prices.append(price(next(one for one in designs if survives(one, capacity_only=True))))
+        prices.append(
+            price(next(candidate for candidate in designs if survives(candidate, capacity_only=True)))
+        )
     assert price(cluster.size_workers().fixed) <= min(prices)
 
 
 @pytest.mark.parametrize("machine", [{"monthly_cost": 40}, {}])
 def test_explore_rejects_designs_without_n_plus_one(machine):
-    found = lab(**machine).explore(workers=[3, 4, 5], samples=200).to_dict()
-    assert [one["missed"] for one in found["designs"][:2]] == [["n+1"], []]
-    assert found["recommendation"]["design"] == "workers=4"
-    assert found["recommendation"]["buys"]["fully_priced"] == bool(machine)
+    result = lab(**machine).explore(workers=[3, 4, 5], samples=200).to_dict()
+    assert [design["missed"] for design in result["designs"][:2]] == [["n+1"], []]
+    assert result["recommendation"]["design"] == "workers=4"
+    assert result["recommendation"]["buys"]["fully_priced"] == bool(machine)
 
 
 @pytest.mark.parametrize(
@@ -154,9 +160,9 @@ def test_a_saved_spec_still_finds_its_price_table(tmp_path):
 
 def test_the_default_search_moves_overflowing_pods_and_does_not_take_a_resize_for_free():
     cluster = lab(12, monthly_cost=40).update("shop", machines=["worker-1", "worker-2", "worker-3"])
-    found = cluster.explore(samples=200)
-    assert found.recommended == "workers=7"
-    assert found.to_frame().loc["worker-size=2x", "verdict"] == "rejected: price"
+    result = cluster.explore(samples=200)
+    assert result.recommended == "workers=7"
+    assert result.to_frame().loc["worker-size=2x", "verdict"] == "rejected: price"
 
 
 def test_the_report_confirms_nothing_that_rests_on_assumed_links_or_generic_growth():

@@ -1,4 +1,8 @@
-"""Capacity planning: latency, headroom and cost, each with an interval and its sources."""
+"""Capacity planning: latency, headroom and cost, each with an interval and its sources.
+
+Start with `capacity`, `cost` or `latency`. They read their inputs from `tables` and `usage`. `whatif` and
+`explore` compare designs, `advise` gives advice during an outage, and `report` writes the capacity plan.
+"""
 
 from __future__ import annotations
 

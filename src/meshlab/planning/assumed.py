@@ -1,4 +1,4 @@
-"""What a result rests on that the design does not say: an import assumed it, and a person is to know."""
+"""Notes on values that the spec does not state and that were assumed during import."""
 
 from __future__ import annotations
 
@@ -9,9 +9,11 @@ _FEW = 3
 
 
 def assumed(topology: Topology, what: str, *fields: str) -> tuple[str, ...]:
-    """Gives a sentence with the parts of which one of the fields was assumed; none where the design says them all."""
-    parts = [part.name for part in topology if not all(stated(part, field) for field in fields)]
-    if not parts:
+    """Return one note naming the components for which any of `fields` was assumed, or an empty tuple."""
+    components = [
+        component.name for component in topology if not all(stated(component, field) for field in fields)
+    ]
+    if not components:
         return ()
-    more = [f"{len(parts) - _FEW} more"] if len(parts) > _FEW else []
-    return (f"{what} of {names([*parts[:_FEW], *more])}: not in the design, assumed during import",)
+    remainder = [f"{len(components) - _FEW} more"] if len(components) > _FEW else []
+    return (f"{what} of {names([*components[:_FEW], *remainder])}: not in the design, assumed during import",)

@@ -1,4 +1,4 @@
-"""What a workload runs: which client, in which version and mode; read in its image, stated, or assumed."""
+"""Identify the client software, version and mode of a workload, and the table rows that apply to it."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ _SCALING = ("cores-growth", "memory-growth", "replicas-growth")
 
 @dataclass(frozen=True)
 class Program:
-    """One program of a workload: the part that it plays (``ethereum/consensus``), client, version and mode.
+    """One program of a workload: its part (such as ``ethereum/consensus``), client, version and mode.
 
-    ``client`` is empty where the image does not tell, ``version`` where its tag does not. ``assumed`` is whether the
-    mode is the usual one because the design does not say it.
+    ``client`` and ``version`` are empty if the image does not identify them. ``assumed`` is true if the spec
+    gives no mode and the default is used.
     """
 
     part: str
@@ -29,7 +29,7 @@ class Program:
     assumed: bool = False
 
     def told(self) -> str:
-        """Gives it in words: ``geth 1.17.2, full (assumed)``."""
+        """Return a description such as ``geth 1.17.2, full (assumed)``."""
         version = ".".join(str(number) for number in self.version)
         client = f"{self.client} {version}".strip() or f"any {self.part.rpartition('/')[2]} client"
         mode = f", {self.mode}{' (assumed)' if self.assumed else ''}" if self.mode else ""
@@ -38,7 +38,7 @@ class Program:
 
 @dataclass(frozen=True)
 class Kind:
-    """Whose rows of a table are a workload's: those of its own name where there are any, else its role's."""
+    """Selects a workload's table rows: those under its name if there are any, otherwise those under its role."""
 
     name: str
     role: str = ""
@@ -47,10 +47,10 @@ class Kind:
     excluded_parts: tuple[str, ...] = ()
 
     def rows(self, table: Mapping[Key, Row], quantity: str) -> tuple[tuple[Key, Row], ...]:
-        """Gives the rows that add up to a quantity, one for each part; none where the table knows none.
+        """Return the rows that add up to a quantity, one per part of the workload.
 
-        A part has the row that says most of its client, its mode and its version. A row of the whole role is given
-        beside those of its parts.
+        Each part uses the row that is most specific about client, mode and version. A row for the whole role is
+        returned in addition to the rows for its parts.
         """
         by_part: dict[str, list[Key]] = {}
         names = (self.name, self.role or self.name)
@@ -59,25 +59,27 @@ class Kind:
                 continue
             if (row.origin or not self.user_rows_only) and key.workload not in self.excluded_parts:
                 by_part.setdefault(key.workload, []).append(key)
-        own = self.programs if self.name == self.role else ()
-        for name, programs in ((self.name, own), (self.role, self.programs)):
-            mine = {
+        named_programs = self.programs if self.name == self.role else ()
+        for name, programs in ((self.name, named_programs), (self.role, self.programs)):
+            matching_parts = {
                 part: keys for part, keys in by_part.items() if name and f"{part}/".startswith(f"{name}/")
             }
-            found = [_best(part, keys, programs) for part, keys in mine.items()]
-            if any(found):
-                return tuple((key, table[key]) for key in found if key)
+            best_keys = [_best(part, keys, programs) for part, keys in matching_parts.items()]
+            if any(best_keys):
+                return tuple((key, table[key]) for key in best_keys if key)
         default = Key(EVERY_WORKLOAD, quantity)
         return ((default, table[default]),) if quantity in _SCALING and default in table else ()
 
 
 def _best(part: str, keys: Iterable[Key], programs: Sequence[Program]) -> Key | None:
-    program = next((p for p in programs if _same(p.part, part)), None)
+    program = next((candidate for candidate in programs if _same(candidate.part, part)), None)
     if program is None and programs:
         return None  # another workload runs this part
     program = program or Program(part)
-    fitting = [key for key in keys if _applies(key, program)]
-    return max(fitting, key=lambda key: (bool(key.client), bool(key.mode), _numbers(key.since)), default=None)
+    applicable = [key for key in keys if _applies(key, program)]
+    return max(
+        applicable, key=lambda key: (bool(key.client), bool(key.mode), _numbers(key.since)), default=None
+    )
 
 
 def _same(one: str, other: str) -> bool:
@@ -85,8 +87,8 @@ def _same(one: str, other: str) -> bool:
 
 
 def _applies(key: Key, program: Program) -> bool:
-    old = program.version and _numbers(key.since) > program.version
-    return key.client in ("", program.client) and key.mode in ("", program.mode) and not old
+    is_too_old = program.version and _numbers(key.since) > program.version
+    return key.client in ("", program.client) and key.mode in ("", program.mode) and not is_too_old
 
 
 def _numbers(text: str) -> tuple[int, ...]:
@@ -94,60 +96,60 @@ def _numbers(text: str) -> tuple[int, ...]:
 
 
 def kind_of(workload: Workload, topology: Topology) -> Kind:
-    """Gives what a workload runs, as its image and its mode say, or as is usual.
+    """Build the row selector for a workload from its image and mode.
 
-    A node of Ethereum is two programs. Where another workload of the design runs one of them, this one does not.
+    An Ethereum node consists of two programs. A program that another workload in the spec runs is left out.
     """
     if not workload.role:
         # An application that shares its name with bundled rows does not necessarily run that software.
         bundled = {"etcd", "talos", *(client.part.split("/")[0] for client in clients())}
         return Kind(workload.name, user_rows_only=workload.name in bundled)
-    known = [client for client in clients() if client.part.split("/")[0] == workload.role]
-    mine = _client(workload.image, known)
-    others = [w for w in topology.workloads if w.role == workload.role and w.name != workload.name]
-    elsewhere = {found.part for w in others if (found := _client(w.image, known))}
+    role_clients = [client for client in clients() if client.part.split("/")[0] == workload.role]
+    image_client = _client(workload.image, role_clients)
+    peers = [peer for peer in topology.workloads if peer.role == workload.role and peer.name != workload.name]
+    peer_parts = {peer_client.part for peer in peers if (peer_client := _client(peer.image, role_clients))}
     programs = []
-    for part in dict.fromkeys(client.part for client in known):
-        here = mine if mine and mine.part == part else None
-        if here is None and mine and part in elsewhere:
+    for part in dict.fromkeys(client.part for client in role_clients):
+        part_client = image_client if image_client and image_client.part == part else None
+        if part_client is None and image_client and part in peer_parts:
             continue
-        usual = next(client.mode for client in known if client.part == part)
+        default_mode = next(client.mode for client in role_clients if client.part == part)
         programs.append(
             Program(
                 part,
-                here.name if here else "",
-                version_of(workload.image) if here else (),
-                (workload.mode or usual) if usual else "",
-                bool(usual and not workload.mode),
+                part_client.name if part_client else "",
+                version_of(workload.image) if part_client else (),
+                (workload.mode or default_mode) if default_mode else "",
+                bool(default_mode and not workload.mode),
             )
         )
-    rotated = (f"{workload.role}/audit",) if workload.audit_storage else ()
-    return Kind(workload.name, workload.role, tuple(programs), excluded_parts=rotated)
+    rotated_parts = (f"{workload.role}/audit",) if workload.audit_storage else ()
+    return Kind(workload.name, workload.role, tuple(programs), excluded_parts=rotated_parts)
 
 
 def _client(image: str, known: Iterable[Client]) -> Client | None:
-    """Gives the client whose name stands in the path of an image: ``ghcr.io/paradigmxyz/reth:v2.1.0`` is Reth."""
-    words = _path(image)
-    found = [
+    """Return the client named in an image path: ``ghcr.io/paradigmxyz/reth:v2.1.0`` is Reth."""
+    segments = _path(image)
+    matches = [
         (len(name), client)
         for client in known
         for name in client.images
-        if any(word == name or word.startswith(f"{name}-") for word in words)
+        if any(segment == name or segment.startswith(f"{name}-") for segment in segments)
     ]
-    return max(found, key=lambda pair: pair[0])[1] if found else None
+    return max(matches, key=lambda pair: pair[0])[1] if matches else None
 
 
 def _path(image: str) -> list[str]:
-    """The parts of an image's name, without its registry, tag and digest."""
+    """Return the segments of an image name, without its registry, tag and digest."""
     name = image.split("@")[0]
     head, _, last = name.rpartition("/")
-    words = [*head.split("/"), last.split(":")[0]]
-    registry = len(words) > 1 and any(sign in words[0] for sign in ".:")
-    return [word.lower() for word in words[registry:] if word]
+    segments = [*head.split("/"), last.split(":")[0]]
+    has_registry = len(segments) > 1 and any(character in segments[0] for character in ".:")
+    return [segment.lower() for segment in segments[has_registry:] if segment]
 
 
 def version_of(image: str) -> tuple[int, ...]:
-    """Gives the numbers of an image's tag (``reth:v2.1.0``); none where there are none."""
+    """Return the version in an image tag (``reth:v2.1.0``), or an empty tuple."""
     tag = image.split("@")[0].rpartition("/")[2].partition(":")[2]
-    found = _TAG.match(tag) or re.search(r"-v(\d+(?:\.\d+)+)", tag)
-    return _numbers(found[1]) if found else ()
+    match = _TAG.match(tag) or re.search(r"-v(\d+(?:\.\d+)+)", tag)
+    return _numbers(match[1]) if match else ()

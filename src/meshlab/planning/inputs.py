@@ -69,13 +69,13 @@ def with_inputs(
         from meshlab.planning.usage.series import Usage
 
         end = datetime.combine(day or date.max, datetime.max.time(), UTC).timestamp()
-        read = _read_usage(usage, prometheus, selector, min(end, time.time()), history, progress)
-        found, unused = measure(topology, read.series, progress)
-        notes = (*read.notes, *unused)
+        loaded = _read_usage(usage, prometheus, selector, min(end, time.time()), history, progress)
+        measurements, unused = measure(topology, loaded.series, progress)
+        notes = (*loaded.notes, *unused)
         discovered = isinstance(usage, Usage) and not prometheus  # a cluster may have no metrics at all
-        if not found and not discovered:
+        if not measurements and not discovered:
             raise InputError.single("usage", "\n".join(["no series could be used", *notes[:10]]))
-        merged = {(m.subject, m.resource, m.part, m.claim): m for m in (*inputs.measurements, *found)}
+        merged = {(m.subject, m.resource, m.part, m.claim): m for m in (*inputs.measurements, *measurements)}
         inputs = replace(inputs, measurements=tuple(merged.values()), notes=(*inputs.notes, *notes))
     elif selector:
         raise InputError.single("selector", "there are no series to select from", "add usage or prometheus")
@@ -115,7 +115,9 @@ def _read_usage(
     from meshlab.prometheus.selector import parse_selector
 
     sources = list(_usage_sources(usage)) if _given(usage) else []
-    series = select([one for source in sources for one in source.series], parse_selector(selector))
+    series = select(
+        [time_series for source in sources for time_series in source.series], parse_selector(selector)
+    )
     notes = [note for source in sources for note in source.notes]
     if prometheus:
         queried = query_usage(Prometheus.of(prometheus).with_selector(selector), end, history, progress)
@@ -129,36 +131,36 @@ def _usage_sources(source: Any) -> Iterator[Usage]:
     from meshlab.planning.usage.node_dashboard import from_node_dashboard
     from meshlab.planning.usage.series import Usage, from_frame, read_series
 
-    for one in source if isinstance(source, (list, tuple)) else [source]:
-        if isinstance(one, Usage):
-            yield one
-        elif isinstance(one, (str, os.PathLike)):
-            if str(one).lower().startswith(("http:", "https:")):  # not quoted: it may contain a password
+    for item in source if isinstance(source, (list, tuple)) else [source]:
+        if isinstance(item, Usage):
+            yield item
+        elif isinstance(item, (str, os.PathLike)):
+            if str(item).lower().startswith(("http:", "https:")):  # not quoted: it may contain a password
                 raise InputError.single("usage", "must be a file, not a URL", "use the prometheus option")
-            read = read_series(Path(one).expanduser())
-            yield Usage(tuple(from_node_dashboard(read.series)), read.notes)
-        elif hasattr(one, "to_csv"):
-            yield Usage(tuple(from_node_dashboard(from_frame(one))))
+            loaded = read_series(Path(item).expanduser())
+            yield Usage(tuple(from_node_dashboard(loaded.series)), loaded.notes)
+        elif hasattr(item, "to_csv"):
+            yield Usage(tuple(from_node_dashboard(from_frame(item))))
         else:
-            raise InputError.single("usage", f"must be files or DataFrames, got {type(one).__name__}")
+            raise InputError.single("usage", f"must be files or DataFrames, got {type(item).__name__}")
 
 
 def table_notes(topology: Topology, kind: str, used: set[str]) -> Iterator[str]:
     """Yield a note for each unknown column of the user's tables, and each row whose origin is not in `used`."""
-    names = [*(part.name for part in topology), *(m.instance_type for m in topology.machines)]
+    names = [*(component.name for component in topology), *(m.instance_type for m in topology.machines)]
     for table in tables.user_tables(topology, kind):
         for column in table.columns:
             if column not in COLUMNS[kind]:
                 yield f"{table.file}:{table.header_line}: unused column {column!r}"
         for (name, *_), row in tables.rows_of(table, kind).items():
             if row.origin not in used and not is_exchange_rate(name):
-                near = near_names(name, names) if name not in names else []
-                why = (
-                    f"did you mean {near[0]!r}?"
-                    if near
+                suggestions = near_names(name, names) if name not in names else []
+                hint = (
+                    f"did you mean {suggestions[0]!r}?"
+                    if suggestions
                     else "it is overridden or applies to nothing in the spec"
                 )
-                yield f"{row.origin}: unused row {name!r}; {why}"
+                yield f"{row.origin}: unused row {name!r}; {hint}"
 
 
 def input_notes(topology: Topology) -> tuple[str, ...]:
@@ -166,18 +168,25 @@ def input_notes(topology: Topology) -> tuple[str, ...]:
     notes: list[str] = []
     for name, table in (("growth", tables.growth(topology)), ("requirements", tables.needs(topology))):
         quantities = {key.quantity for key, row in table.items() if row.origin}
-        asked = [(kind_of(w, topology), quantities) for w in topology.all_workloads if quantities]
-        asked.append((Kind("etcd"), quantities & {"size", "growth", "iops", "throughput"}))
+        lookups = [(kind_of(w, topology), quantities) for w in topology.all_workloads if quantities]
+        lookups.append((Kind("etcd"), quantities & {"size", "growth", "iops", "throughput"}))
         if name == "growth":
-            asked += [(Kind(m.name), quantities & {"size", "growth"}) for m in topology.machines]
+            lookups += [(Kind(m.name), quantities & {"size", "growth"}) for m in topology.machines]
         else:
-            asked += [(Kind(f"talos/{role}"), quantities) for role in {m.role for m in topology.machines}]
-        used = {row.origin for kind, which in asked for one in which for _, row in kind.rows(table, one)}
+            lookups += [(Kind(f"talos/{role}"), quantities) for role in {m.role for m in topology.machines}]
+        used = {
+            row.origin
+            for selector, wanted in lookups
+            for quantity in wanted
+            for _, row in selector.rows(table, quantity)
+        }
         notes += table_notes(topology, name, used)
     table = tables.growth(topology)
-    measured = {found.subject for found in topology.inputs.measurements}
-    for kind in (kind_of(w, topology) for w in topology.applications if w.name not in measured):
-        for has, lacks in (("growth", "size"), ("size", "growth")):
-            if (rows := kind.rows(table, has)) and not kind.rows(table, lacks):
-                notes.append(f"{rows[0][1].origin}: {kind.name} needs a `{lacks}` row too for a forecast")
+    measured = {measurement.subject for measurement in topology.inputs.measurements}
+    for selector in (kind_of(w, topology) for w in topology.applications if w.name not in measured):
+        for present, missing in (("growth", "size"), ("size", "growth")):
+            if (rows := selector.rows(table, present)) and not selector.rows(table, missing):
+                notes.append(
+                    f"{rows[0][1].origin}: {selector.name} needs a `{missing}` row too for a forecast"
+                )
     return (*notes, *topology.inputs.notes)

@@ -1,11 +1,11 @@
-"""How far a long computation is, told to whoever waits for it: a terminal, a notebook, a panel."""
+"""Progress callbacks for long computations in a terminal, notebook or panel."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
 Progress = Callable[[int, int, str], None]
-"""Called with how many steps are done, how many there are, and what comes next; at the end with nothing next."""
+"""Called with the completed steps, the total and a description of the next step (empty at the end)."""
 
 
 def with_ticks(progress: Progress | None, tick: Callable[[], None], total: int) -> Progress:
@@ -24,7 +24,7 @@ def with_ticks(progress: Progress | None, tick: Callable[[], None], total: int) 
 
 
 class Steps:
-    """Counts the steps of one computation and tells of each before it begins."""
+    """Counts the steps of a computation and reports each one as it begins."""
 
     def __init__(self, count: int, progress: Progress | None = None) -> None:
         self.count = count
@@ -32,12 +32,12 @@ class Steps:
         self._progress = progress
 
     def begin(self, what: str) -> None:
-        """Tells what comes next; what came before is done."""
+        """Report that the previous step is complete and the next one is starting."""
         if self._progress is not None:
             self._progress(self.done, self.count, what)
         self.done += 1
 
     def end(self) -> None:
-        """Tells that all is done."""
+        """Report completion."""
         if self._progress is not None:
             self._progress(self.count, self.count, "")

@@ -27,10 +27,15 @@ _ALIASES = {
 
 def describe(text: str, *, urls: bool = False) -> str:
     """Return a stored source as plain text, optionally with the URL of each document."""
-    return "".join(
-        one if isinstance(one, str) else one.title + (f" <{one.url}>" if urls and one.url else "")
-        for one in pieces(text)
-    )
+    parts = []
+    for piece in pieces(text):
+        if isinstance(piece, str):
+            parts.append(piece)
+        elif urls and piece.url:
+            parts.append(piece.title + f" <{piece.url}>")
+        else:
+            parts.append(piece.title)
+    return "".join(parts)
 
 
 def pieces(text: str) -> tuple[str | Document, ...]:
@@ -41,16 +46,16 @@ def pieces(text: str) -> tuple[str | Document, ...]:
     text = re.sub(r"(?:^|(?<=[;\]] ))\[([SDREMT])\] ?", lambda tag: f"{_TAGS[tag[1]]}: ", text)
     text = re.sub(r"\[([SDREMT])\]", lambda tag: f"({_TAGS[tag[1]]})", text.removesuffix(": "))
     text = re.sub(r"\[([SDREMT]) ([^\]]*)\]", lambda tag: f"({_TAGS[tag[1]]}: {tag[2]})", text)
-    known = documents()
-    at = 0
-    found: list[str | Document] = []
+    documents_by_key = documents()
+    position = 0
+    parts: list[str | Document] = []
     for match in _KEY.finditer(text):
-        key = match[0] if match[0] in known else match[0].split()[0]
-        if key in known:
-            before = text[at : match.start()]
-            at = match.start() + len(key)
-            if known[key].title.startswith(_ESTIMATE):  # an adjacent tag would repeat the title
+        key = match[0] if match[0] in documents_by_key else match[0].split()[0]
+        if key in documents_by_key:
+            before = text[position : match.start()]
+            position = match.start() + len(key)
+            if documents_by_key[key].title.startswith(_ESTIMATE):  # an adjacent tag would repeat the title
                 before = before.removesuffix(f"{_ESTIMATE}: ")
-                at = len(text) - len(text[at:].removeprefix(f" ({_ESTIMATE})"))
-            found += [before, known[key]]
-    return tuple(piece for piece in (*found, text[at:]) if piece)
+                position = len(text) - len(text[position:].removeprefix(f" ({_ESTIMATE})"))
+            parts += [before, documents_by_key[key]]
+    return tuple(piece for piece in (*parts, text[position:]) if piece)

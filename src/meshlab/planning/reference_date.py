@@ -1,4 +1,4 @@
-"""The day of an answer: what has grown since a figure was read is added until then."""
+"""The reference date of an analysis, to which data sizes are projected."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from meshlab.model.errors import InputError
 
 
 def today() -> date:
-    """Gives today, or the day of ``SOURCE_DATE_EPOCH`` where somebody needs the same answer on another day.
+    """Return today's date, or the date of ``SOURCE_DATE_EPOCH`` if it is set for reproducible output.
 
     References
     ----------
@@ -27,12 +27,12 @@ def today() -> date:
 
 
 def day_of(option: str, text: str) -> date | None:
-    """Reads a day that somebody asks for (2027-06-30); none where nothing is given.
+    """Parse an ISO date such as 2027-06-30; return None for an empty string.
 
     Raises
     ------
     InputError
-        It is no day.
+        The text is not a valid date.
     """
     if not text:
         return None

@@ -1,4 +1,7 @@
-"""The worlds of a forecast: one draw of each uncertain quantity per world, the same in every resource it enters."""
+"""Monte Carlo sampling of workload sizes and growth rates.
+
+Each uncertain quantity is drawn once per sample and shared by every resource that depends on it.
+"""
 
 from __future__ import annotations
 
@@ -16,23 +19,23 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 WORLDS = 20_000
-"""Worlds behind every number that is shown: the bill, the plan, the panel as it is and today's row are of the same."""
+"""Shared by the bill, the plan, the what-if panel and the explorer, so that their figures for a design agree."""
 
 
 class Worlds:
-    """Draws quantities of ``data/growth.csv`` from their triangles, each from a stream of its own.
+    """Samples the quantities of ``data/growth.csv`` from triangular distributions, with one random stream per row.
 
-    A workload may have parts (``solana/ledger``): what it needs of a quantity is their sum. A size is that of the
-    `day`: what has grown since the figure is added, in each world at that world's rate.
+    If a workload has parts (``solana/ledger``), their values are summed. Sizes are projected from the date of
+    their row to `day`, at each sample's growth rate.
 
     Parameters
     ----------
     table
-        Rows by their keys.
+        Growth table rows by key.
     count, seed
-        How many worlds; the same seed gives the same bits, whatever is asked for first and whatever else is known.
+        Sample count and seed. A row's samples depend neither on the order of calls nor on other rows.
     day
-        The day of the answer; today where none is given.
+        Reference date (default: today).
     """
 
     def __init__(self, table: Mapping[Key, Row], count: int, seed: int, day: date | None = None) -> None:
@@ -45,33 +48,33 @@ class Worlds:
         self._summed: dict[tuple[tuple[Key, ...], str], NDArray[np.float64]] = {}
 
     def rows(self, kind: Kind, quantity: str) -> tuple[tuple[Key, Row], ...]:
-        """Gives the rows that a quantity is drawn from; none where the table has none."""
-        asked = (kind, quantity)
-        if asked not in self._rows:
-            self._rows[asked] = kind.rows(self.table, quantity)
-        return self._rows[asked]
+        """Return the rows that a quantity is sampled from, if any."""
+        cache_key = (kind, quantity)
+        if cache_key not in self._rows:
+            self._rows[cache_key] = kind.rows(self.table, quantity)
+        return self._rows[cache_key]
 
     def knows(self, kind: Kind, quantity: str) -> bool:
         return bool(self.rows(kind, quantity))
 
     def sources(self, kind: Kind, quantity: str) -> tuple[str, ...]:
-        """Gives the provenance of each row that the quantity is drawn from."""
+        """Return the source of each row that the quantity is sampled from."""
         return tuple(row.source for _, row in self.rows(kind, quantity))
 
     def source(self, kind: Kind, quantity: str) -> str:
         return "; ".join(self.sources(kind, quantity))
 
     def __call__(self, kind: Kind, quantity: str) -> NDArray[np.float64]:
-        """Gives one value per world, in bytes, bytes a day, bits a second, or the share by which it grows a day."""
+        """Return one value per sample, in bytes, bytes per day, bits per second or relative growth per day."""
         rows = self.rows(kind, quantity)
         related = (
             (*self.rows(kind, "size"), *self.rows(kind, "growth")) if quantity in ("size", "growth") else rows
         )
-        asked = (tuple(key for key, _ in related), quantity)
-        if asked not in self._summed:
-            first, *more = (self._today(kind, key, row) for key, row in rows)
-            self._summed[asked] = sum(more, start=first)
-        return self._summed[asked]
+        cache_key = (tuple(key for key, _ in related), quantity)
+        if cache_key not in self._summed:
+            first, *rest = (self._today(kind, key, row) for key, row in rows)
+            self._summed[cache_key] = sum(rest, start=first)
+        return self._summed[cache_key]
 
     def daily(self, kind: Kind, quantity: str, base: float) -> NDArray[np.float64]:
         """Return samples of the absolute growth per day; relative rates apply to `base`."""
@@ -83,18 +86,18 @@ class Worlds:
         return sum(rates, start=np.zeros(self.count))
 
     def _today(self, kind: Kind, key: Key, row: Row) -> NDArray[np.float64]:
-        """A size with what its part has grown since; any other quantity as it is."""
+        """Sample a row, projecting a size to the reference date and making relative size growth absolute."""
         days = (self.day - row.day).days if row.day else 0
-        drawn = self._draw(key)
+        values = self._draw(key)
         if key.quantity == "growth" and row.unit == RELATIVE:
             sizes = (other for other, _ in self.rows(kind, "size") if _part(key) in ("", _part(other)))
-            return drawn * sum(self._draw(other) for other in sizes)
+            return values * sum(self._draw(other) for other in sizes)
         if key.quantity != "size" or not days:
-            return drawn
+            return values
         for other, rate in self.rows(kind, "growth"):
             if _part(key) in ("", _part(other)):
-                drawn = drawn + days * self._today(kind, other, rate)
-        return drawn.clip(min=0.0)
+                values = values + days * self._today(kind, other, rate)
+        return values.clip(min=0.0)
 
     def _draw(self, key: Key) -> NDArray[np.float64]:
         import numpy as np
@@ -102,8 +105,8 @@ class Worlds:
         if key not in self._drawn:
             row = self.table[key]
             rng = np.random.default_rng([self.seed, *"/".join(filter(None, key)).encode()])
-            drawn = triangle(rng.random(self.count), row.low, row.mid, row.high)
-            self._drawn[key] = drawn * SCALE[row.unit]
+            values = triangle(rng.random(self.count), row.low, row.mid, row.high)
+            self._drawn[key] = values * SCALE[row.unit]
         return self._drawn[key]
 
 
@@ -112,7 +115,7 @@ def _part(key: Key) -> str:
 
 
 def triangle(p: NDArray[np.float64], low: float, mode: float, high: float) -> NDArray[np.float64]:
-    """Gives the quantiles of a triangular distribution (its inverse distribution function) at p."""
+    """Return the inverse CDF of a triangular distribution at `p`."""
     import numpy as np
 
     width = high - low

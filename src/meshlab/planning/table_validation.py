@@ -106,7 +106,7 @@ _PRICE_UNITS = {
     "remote-hands": "USD/server-month",
     "*": "USD/h",
 }
-"""The unit in which a bill reads each item."""
+"""The billing unit of each item, keyed by space-separated glob patterns."""
 _WORDS = {
     "s sec second": ("time", 1.0),
     "min minute": ("time", 60.0),
@@ -140,25 +140,25 @@ def figures(table: CsvTable, kind: str, *, user: bool) -> dict[tuple[str, ...], 
     InputError
         Cells are invalid or rows repeat; each problem has its line.
     """
-    found: dict[tuple[str, ...], Row] = {}
+    validated: dict[tuple[str, ...], Row] = {}
     problems = []
     rates: dict[str, float] = {}
     dayfirst = cells.day_first(row["date"] for row in table.rows)
     for row in sorted(table.rows, key=lambda row: not is_exchange_rate(row["item"])):
         try:
             key, units = _key(row, kind)
-            if user and key in found:
-                raise ValueError(f"this row repeats {found[key].origin}")
+            if user and key in validated:
+                raise ValueError(f"this row repeats {validated[key].origin}")
             low, mid, high, unit = _amounts(table, row, kind, units, rates)
             origin = f"{table.file}:{row.line}" if user else ""
             day = day_of(row["date"], dayfirst) if kind == "growth" else None
-            found[key] = Row(low, mid, high, unit, source_of(row, Path(origin).name), day, origin)
+            validated[key] = Row(low, mid, high, unit, source_of(row, Path(origin).name), day, origin)
             if is_exchange_rate(row["item"]):
                 rates[key[0]] = mid
         except ValueError as error:
             problems.append(table.problem(row, str(error)))
     raise_problems(problems)
-    return found
+    return validated
 
 
 def is_exchange_rate(item: str) -> bool:
@@ -194,11 +194,13 @@ def conversion(unit: str, target: str, rates: Mapping[str, float] | None = None)
     if target == "USD/GB-month":  # storage is billed by the GiB, which price lists call GB
         unit = re.sub("(?i)gib?", "GB", unit)
     unit = {("m", "cores"): "millicore", ("W", "kW"): "watt"}.get((unit, target), unit)
-    (given, scale), (wanted, other) = _dimension(unit, rates or {}), _dimension(target, {})
-    return scale / other if given == wanted else None
+    dimensions, scale = _dimension(unit, rates or {})
+    target_dimensions, target_scale = _dimension(target, {})
+    return scale / target_scale if dimensions == target_dimensions else None
 
 
 def _dimension(unit: str, rates: Mapping[str, float]) -> tuple[list[tuple[str, int]], float]:
+    """Return a unit's dimensions with their exponents, and its factor to base units."""
     text = re.sub(r"\bper\b", "/", re.sub(r"([MG])b/s", r"\1bps", unit).lower())
     for symbol, word in _SYMBOLS.items():
         text = text.replace(symbol, word)
@@ -208,8 +210,13 @@ def _dimension(unit: str, rates: Mapping[str, float]) -> tuple[list[tuple[str, i
         if is_exchange_rate(word) and word not in rates:
             raise ValueError(f"bills are in USD; add a row with the item {word.upper()} and its price in USD")
         size = cells.size_unit(word)
-        other = ("bytes", size) if size else ("money", rates[word]) if word in rates else (word, 1.0)
-        name, factor = _TERMS.get(word) or _TERMS.get(word.removesuffix("s")) or other
+        if size:
+            fallback = ("bytes", size)
+        elif word in rates:
+            fallback = ("money", rates[word])
+        else:
+            fallback = (word, 1.0)
+        name, factor = _TERMS.get(word) or _TERMS.get(word.removesuffix("s")) or fallback
         power = -1 if index else 1
         dimensions += [(name, power)] if name else []
         scale *= factor**power
@@ -222,36 +229,48 @@ def _key(row: TableRow, kind: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
     if not name:
         raise ValueError(f"`{REQUIRED[kind][0]}` is empty")
     if kind == "prices":
-        units = (u for items, u in _PRICE_UNITS.items() if any(fnmatchcase(name, i) for i in items.split()))
+        units = (
+            unit
+            for patterns, unit in _PRICE_UNITS.items()
+            if any(fnmatchcase(name, pattern) for pattern in patterns.split())
+        )
         return (name, normalised(row["region"])), ("USD" if is_exchange_rate(name) else next(units),)
     _, quantity, client, mode, since = (normalised(row[column]) for column in _KEYS)
     quantity = quantity.replace("cpu", "cores").removeprefix("storage-")
-    known = _QUANTITIES[kind]
-    if quantity not in known:
-        near = near_names(quantity, known)
-        hint = f"did you mean {near[0]!r}?" if near else f"use one of: {', '.join(known)}"
+    units_by_quantity = _QUANTITIES[kind]
+    if quantity not in units_by_quantity:
+        suggestions = near_names(quantity, units_by_quantity)
+        hint = (
+            f"did you mean {suggestions[0]!r}?"
+            if suggestions
+            else f"use one of: {', '.join(units_by_quantity)}"
+        )
         raise ValueError(f"unknown quantity {row['quantity']!r}; {hint}")
     if not re.fullmatch(r"(v?\d+([.,]\d+)*)?", since):
         raise ValueError(f"`since` must be a version such as 1.37, got {since!r}")
-    return (name, quantity, client, mode, since.lstrip("v").replace(",", ".")), known[quantity]
+    return (name, quantity, client, mode, since.lstrip("v").replace(",", ".")), units_by_quantity[quantity]
 
 
 def _amounts(
     table: CsvTable, row: TableRow, kind: str, units: tuple[str, ...], rates: Mapping[str, float]
 ) -> tuple[float, float, float, str]:
+    """Return a row's low, mid and high values, converted to one of `units`, and that unit."""
     columns = ("least", "advised") if kind == "requirements" else ("mid", "low", "high")
     values: dict[str, float] = {}
-    default = row["unit"]
+    default_unit = row["unit"]
     headers = dict(zip(table.columns, table.headers, strict=True))
     for column in (column for column in columns if row[column].lower() not in cells.MISSING):
         try:
-            value, own = cells.amount(row[column], table.decimal)
+            value, cell_unit = cells.amount(row[column], table.decimal)
         except ValueError as error:
             raise ValueError(f"`{headers[column]}`: {error}") from None
-        unit = _unit(own, row["unit"] or table.units.get(column, default), row["currency"])
+        unit = _unit(cell_unit, row["unit"] or table.units.get(column, default_unit), row["currency"])
         unit = unit or (units[0] if units[0] in ("cores", "IOPS") else "")
-        factors = ((to, conversion(unit, to, rates)) for to in ([unit] if unit in units else units))
-        target, factor = next(((to, factor) for to, factor in factors if factor), ("", 0.0))
+        factors = (
+            (candidate, conversion(unit, candidate, rates))
+            for candidate in ([unit] if unit in units else units)
+        )
+        target, factor = next(((candidate, factor) for candidate, factor in factors if factor), ("", 0.0))
         if not factor:
             expected = (
                 " or ".join(units[:2]).replace(RELATIVE, "%/year").replace("USD/h", "USD/h or USD/month")
@@ -264,7 +283,7 @@ def _amounts(
             )
         values[column] = value * factor
         units = (target,)
-        default = default or unit
+        default_unit = default_unit or unit
     if kind == "requirements" and values:
         return values.get("least", 0.0), values.get("least", 0.0), values.get("advised", 0.0), units[0]
     if "mid" not in values:

@@ -24,13 +24,13 @@ FILES = {"prices": "prices.csv", "growth": "growth.csv", "requirements": "needs.
 """The bundled file of each kind of table that a user can override."""
 TRIANGULAR = "triangular between low, mid and high of the table"
 PRICED_REGION = "us-east-1"
-"""The region of the prices that name none."""
+"""The region of price rows that do not specify one."""
 
 
 class Key(NamedTuple):
-    """What a row on a workload is about: its part, the quantity, and the client, mode and version that it holds for.
+    """The key of a growth or requirements row.
 
-    Empty is any. ``since`` is the first version of the client.
+    An empty client, mode or version matches any. ``since`` is the first client version that the row applies to.
     """
 
     workload: str
@@ -41,61 +41,61 @@ class Key(NamedTuple):
 
     @property
     def label(self) -> str:
-        """The row as a reader finds it: ``ethereum/execution geth full, size``."""
+        """A label such as ``ethereum/execution geth full, size``."""
         words = (self.workload, self.client, self.mode, f"since {self.since}" if self.since else "")
         return f"{' '.join(filter(None, words))}, {self.quantity}"
 
 
 SOURCED = frozenset("SMDT")
-"""Marks of a provenance that somebody can look up: read [S], measured [M], derived [D], the user's own [T]."""
+"""Source tags that can be verified: documented [S], measured [M], derived [D] and stated by the user [T]."""
 
 
 def rests_on(provenances: Iterable[str]) -> str:
-    """Says what numbers with these provenances rest on: sourced, partly estimated, estimate, or no growth.
+    """Classify growth figures by their sources as ``sourced``, ``partly estimated`` or ``estimate``.
 
-    Estimated [E], recalled [R] and unmarked numbers are estimates. Where there is no number nothing grows.
+    Estimated [E], unverified [R] and untagged figures count as estimates. With no sources, return ``no growth``.
     """
-    marks: set[str] = set()
+    tags: set[str] = set()
     for text in provenances:
-        marks |= set(re.findall(r"\[([SDREMT])[\] ]", text)) or {"E"}
-    if not marks:
+        tags |= set(re.findall(r"\[([SDREMT])[\] ]", text)) or {"E"}
+    if not tags:
         return "no growth"
-    if marks <= SOURCED:
+    if tags <= SOURCED:
         return "sourced"
-    return "partly estimated" if marks & SOURCED else "estimate"
+    return "partly estimated" if tags & SOURCED else "estimate"
 
 
 def prices(topology: Topology | None = None, live: Mapping[str, Row] | None = None) -> dict[str, Row]:
-    """Return prices by `priced_in` name. The user's rows override `live` rows, which override bundled ones.
+    """Return prices by `make_price_key`. The user's rows override `live` rows, which override bundled ones.
 
     A user's row without a region applies in every region.
     """
-    found = {priced_in(*key): row for key, row in rows_of(_bundled("prices"), "prices", False).items()}
-    found |= live or {}
+    merged = {priced_in(*key): row for key, row in rows_of(_bundled("prices"), "prices", False).items()}
+    merged |= live or {}
     for table in user_tables(topology, "prices"):
         rows = rows_of(table, "prices")
-        found = {name: row for name, row in found.items() if (name.split()[0], "") not in rows}
-        found |= {priced_in(*key): row for key, row in sorted(rows.items())}
-    return found
+        merged = {name: row for name, row in merged.items() if (name.split()[0], "") not in rows}
+        merged |= {priced_in(*key): row for key, row in sorted(rows.items())}
+    return merged
 
 
 def priced_in(item: str, region: str) -> str:
-    """Gives the name of an item's price in a region."""
+    """Return the key of an item's price in a region."""
     return f"{item} {region}" if region and region != PRICED_REGION else item
 
 
 def traffic() -> dict[str, Row]:
-    """Gives rates and sizes of the control plane's own traffic by quantity."""
+    """Return the message rates and sizes of control-plane traffic, by quantity."""
     return {keys["quantity"]: row for keys, row in _rows("traffic.csv")}
 
 
 def latencies() -> dict[str, Row]:
-    """Gives what the stations of a request's way take, by quantity."""
+    """Return the latency of each stage of a request, by quantity."""
     return {keys["quantity"]: row for keys, row in _rows("latency.csv")}
 
 
 def explored() -> dict[str, Row]:
-    """Gives what designs are explored with (disks, switches, taking over), by quantity."""
+    """Return the assumptions for design exploration (disks, switches, failover), by quantity."""
     return {keys["quantity"]: row for keys, row in _rows("explore.csv")}
 
 
@@ -110,27 +110,27 @@ def needs(topology: Topology | None = None) -> Mapping[Key, Row]:
 
 
 def disks() -> dict[tuple[str, str], Row]:
-    """Gives what disks do as they come, by (medium, ``iops`` or ``throughput``)."""
+    """Return baseline disk performance, keyed by medium and ``iops`` or ``throughput``."""
     return {(keys["medium"], keys["quantity"]): row for keys, row in _rows("disks.csv")}
 
 
 def user_tables(topology: Topology | None, kind: str) -> tuple[CsvTable, ...]:
-    """Return the user's tables of one kind, in rising precedence: beside the spec, in the spec, by option."""
+    """Return the user's tables of one kind, in rising precedence: next to the spec, in the spec, by option."""
     if topology is None:
         return ()
     stated = getattr(topology.tables, kind)
     spec = Path(topology.origin)
-    found = []
+    loaded = []
     if stated and isinstance(stated, str):
-        found.append(_table(spec.parent / stated, kind))
+        loaded.append(_table(spec.parent / stated, kind))
     else:
         if spec.is_file() and not spec.parent.samefile(data_file(FILES[kind]).parent):
-            beside = (spec.parent / name for name in dict.fromkeys((FILES[kind], f"{kind}.csv")))
-            found += [_table(path, kind) for path in beside if path.is_file()]
+            adjacent_paths = (spec.parent / name for name in dict.fromkeys((FILES[kind], f"{kind}.csv")))
+            loaded += [_table(path, kind) for path in adjacent_paths if path.is_file()]
         if stated:
-            found.append(_inline(stated, kind, topology.origin))
+            loaded.append(_inline(stated, kind, topology.origin))
     return (
-        *found,
+        *loaded,
         *(table for name, table in topology.inputs.tables if name == kind),
     )
 
@@ -158,11 +158,13 @@ def _inline(rows: tuple[tuple[tuple[str, str], ...], ...], kind: str, origin: st
 @lru_cache
 def _merged(kind: str, bundled: CsvTable, tables: tuple[CsvTable, ...]) -> Mapping[Key, Row]:
     """Overlay tables. A row replaces earlier rows for its workload's parts, clients and modes too."""
-    found = {Key(*key): row for key, row in rows_of(bundled, kind, False).items()}
+    merged = {Key(*key): row for key, row in rows_of(bundled, kind, False).items()}
     for table in tables:
         rows = {Key(*key): row for key, row in rows_of(table, kind).items()}
-        found = {old: row for old, row in found.items() if not any(_covers(new, old) for new in rows)} | rows
-    return MappingProxyType(found)
+        merged = {
+            old: row for old, row in merged.items() if not any(_covers(new, old) for new in rows)
+        } | rows
+    return MappingProxyType(merged)
 
 
 def _covers(new: Key, old: Key) -> bool:
@@ -172,7 +174,7 @@ def _covers(new: Key, old: Key) -> bool:
 
 @dataclass(frozen=True)
 class Client:
-    """A program that a workload may run: the part it plays, the names it has in images, and its usual mode."""
+    """A program that a workload can run: its part, the names that identify it in images, and its default mode."""
 
     part: str
     name: str
@@ -181,7 +183,7 @@ class Client:
 
 
 def clients() -> tuple[Client, ...]:
-    """Gives the clients of ``data/clients.csv``."""
+    """Return the clients in ``data/clients.csv``."""
     return _clients(_table(data_file("clients.csv")))
 
 
@@ -192,7 +194,7 @@ def _clients(table: CsvTable) -> tuple[Client, ...]:
 
 @dataclass(frozen=True)
 class Document:
-    """What a code in a provenance (``A.etcd quota``) stands for: a document, its address where it has one, its date."""
+    """The document that a source key such as ``A.etcd quota`` refers to. `url` may be empty."""
 
     title: str
     url: str
@@ -200,7 +202,7 @@ class Document:
 
 
 def documents() -> dict[str, Document]:
-    """Gives the documents of ``data/sources.csv`` by their codes."""
+    """Return the documents in ``data/sources.csv`` by source key."""
     return _documents(_table(data_file("sources.csv")))
 
 
@@ -215,14 +217,14 @@ def _rows(name: str) -> tuple[tuple[Mapping[str, str], Row], ...]:
 
 @lru_cache
 def _ranges(table: CsvTable) -> tuple[tuple[Mapping[str, str], Row], ...]:
-    found = []
+    parsed = []
     for row in table.rows:
         try:
             low, mid, high = (cells.number(row[column], table.decimal) for column in ("low", "mid", "high"))
-            found.append((row.cells, Row(low, mid, high, row["unit"], source_of(row), day_of(row["date"]))))
+            parsed.append((row.cells, Row(low, mid, high, row["unit"], source_of(row), day_of(row["date"]))))
         except ValueError as error:
             raise InputError([table.problem(row, str(error))]) from None
-    return tuple(found)
+    return tuple(parsed)
 
 
 def _bundled(kind: str) -> CsvTable:

@@ -1,4 +1,4 @@
-"""Which client a workload runs, read in its image; and which rows of the tables are then its own."""
+"""Identification of client software from images, and selection of the matching table rows."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_a_mode_that_is_stated_is_not_assumed() -> None:
 
 
 def test_a_consensus_client_of_its_own_is_not_counted_twice() -> None:
-    """An Ethereum node drawn as two workloads takes what it takes drawn as one."""
+    """An Ethereum node needs the same resources whether the spec models it as one workload or two."""
     cluster = reference()
     beacon = replace(cluster.workload("ethereum"), name="beacon", image="sigp/lighthouse:v8.1.3")
     both = cluster.with_component(beacon)
@@ -67,8 +67,8 @@ def test_a_tag_says_the_version(image: str, version: tuple[int, ...]) -> None:
 
 def size(image: str, mode: str = "", day: date = APRIL) -> float:
     cluster = ethereum(image, mode)
-    kind = kind_of(cluster.workload("ethereum"), cluster)
-    return float(Worlds(growth(), 400, 0, day)(kind, "size").mean()) / 1e12
+    selector = kind_of(cluster.workload("ethereum"), cluster)
+    return float(Worlds(growth(), 400, 0, day)(selector, "size").mean()) / 1e12
 
 
 def test_a_full_reth_is_half_as_large_again_as_a_full_geth() -> None:
@@ -87,7 +87,7 @@ def test_a_newer_version_has_the_row_since_that_version() -> None:
 
 
 def test_a_size_grows_from_the_day_of_its_figure_to_the_day_asked_for() -> None:
-    """Geth: 7 to 11 GiB a week and a little of the consensus client, from April 2026 on."""
+    """From April 2026, Geth grows by 7 to 11 GiB per week, and the consensus client adds a little."""
     image = "ethereum/client-go:v1.17.2"
     year = size(image, day=date(2027, 4, 15)) - size(image)
     assert 0.390 < year < 0.615 + 0.1 * 0.365
@@ -103,25 +103,25 @@ def test_what_no_table_knows_is_not_known() -> None:
 def test_a_row_of_its_own_name_goes_before_that_of_the_role() -> None:
     cluster = reference()
     measured = Row(1, 1, 1, "TB", "[T] measured here")
-    mine = replace(cluster.workload("solana"), name="solana-b")
+    renamed = replace(cluster.workload("solana"), name="solana-b")
     table = {Key("solana-b", "size"): measured, **growth()}
-    kind = kind_of(mine, cluster)
-    assert kind.rows(table, "size") == ((Key("solana-b", "size"), measured),)
-    assert [key.workload for key, _ in kind.rows(table, "writes")] == ["solana"]
+    selector = kind_of(renamed, cluster)
+    assert selector.rows(table, "size") == ((Key("solana-b", "size"), measured),)
+    assert [key.workload for key, _ in selector.rows(table, "writes")] == ["solana"]
 
 
 def test_every_client_has_a_size_and_needs_memory_and_says_where_that_is_read() -> None:
     sizes = growth()
-    taken = needs()
+    requirements = needs()
     for client in clients():
-        own = replace(
+        workload = replace(
             reference().workload("ethereum"), role=client.part.split("/")[0], image=client.images[0]
         )
-        programs = kind_of(own, reference().with_component(own)).programs
+        programs = kind_of(workload, reference().with_component(workload)).programs
         program = next(p for p in programs if p.client == client.name)
         role = client.part.split("/")[0]
-        kind = Kind(role, role, (program,))
-        for table, quantity in ((sizes, "size"), (taken, "memory"), (taken, "cores")):
-            assert kind.rows(table, quantity), (client.name, quantity)
-    for row in (*sizes.values(), *taken.values()):
+        selector = Kind(role, role, (program,))
+        for table, quantity in ((sizes, "size"), (requirements, "memory"), (requirements, "cores")):
+            assert selector.rows(table, quantity), (client.name, quantity)
+    for row in (*sizes.values(), *requirements.values()):
         assert "[" in row.source, row

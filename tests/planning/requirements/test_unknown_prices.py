@@ -1,4 +1,4 @@
-"""What nobody knows the price of: never nothing, always said, and how to give it."""
+"""Unknown prices are reported, with a hint on how to supply them, and never treated as zero."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def names(missing: tuple[str, ...]) -> list[str]:
 
 
 def priced(cluster: Topology) -> Topology:
-    """The design with a price for Omni, which its owner pays and we do not know."""
+    """Add a price for Omni, which has no bundled one."""
     return cluster.with_component(replace(cluster.of(type(cluster["omni"]))[0], monthly_cost=250.0))  # type: ignore[call-arg]
 
 
@@ -48,8 +48,8 @@ def odd() -> Topology:
 
 
 def item(bill: tuple[CostItem, ...], name: str) -> CostItem:
-    [one] = [line for line in bill if line.item == name]
-    return one
+    [match] = [line for line in bill if line.item == name]
+    return match
 
 
 def test_an_instance_without_a_price_makes_the_total_a_least_one(odd: Topology) -> None:
@@ -62,33 +62,33 @@ def test_an_instance_without_a_price_makes_the_total_a_least_one(odd: Topology) 
 def test_cost_says_at_least_and_names_what_has_no_price(odd: Topology, tmp_path: Path) -> None:
     spec = tmp_path / "odd.yaml"
     spec.write_text(dump(odd), encoding="utf-8")
-    told = CliRunner().invoke(app, ["cost", str(spec), "--samples", "200"]).stdout
-    assert "at least" in told and told.count("m7a.xlarge") == 2
+    output = CliRunner().invoke(app, ["cost", str(spec), "--samples", "200"]).stdout
+    assert "at least" in output and output.count("m7a.xlarge") == 2
     data = json.loads(CliRunner().invoke(app, ["cost", str(spec), "--samples", "200", "--json"]).stdout)
     assert data["total_is_at_least"] is True and names(data["not_in_it"]) == [MISSING]
 
 
 def test_more_of_what_has_no_price_is_no_design_to_recommend(odd: Topology) -> None:
-    found = explore(odd, ["masters=3,5"], asked=Limits(budget=5_000), samples=200, worlds=200)
-    [more] = [one for one in found.designs if one.design.name == "masters=5"]
-    assert more.rejected is not None and more.rejected.constraint == "price"
-    assert more.rejected.value - more.rejected.limit == 2 and MISSING in more.rejected.reason
-    assert row(found.today, found)[-2].startswith("at least ")
-    assert any(MISSING in text for text in not_priced(found))
+    result = explore(odd, ["masters=3,5"], asked=Limits(budget=5_000), samples=200, worlds=200)
+    [larger] = [candidate for candidate in result.designs if candidate.design.name == "masters=5"]
+    assert larger.rejected is not None and larger.rejected.constraint == "price"
+    assert larger.rejected.value - larger.rejected.limit == 2 and MISSING in larger.rejected.reason
+    assert row(result.today, result)[-2].startswith("at least ")
+    assert any(MISSING in text for text in not_priced(result))
 
 
 def test_the_panel_says_what_is_not_in_its_price(odd: Topology) -> None:
-    said = words(Quick(odd, worlds=200, few=100)(Change(), 24 * MONTH))
-    assert "cost: at least" in said and MISSING in said
+    text = words(Quick(odd, worlds=200, few=100)(Change(), 24 * MONTH))
+    assert "cost: at least" in text and MISSING in text
 
 
 def test_a_plan_for_approval_never_offers_an_unknown_price_as_nothing(odd: Topology, tmp_path: Path) -> None:
-    """Three volumes of 100 GiB, three addresses and a key are known: 24.00 + 10.95 + 1 USD; the instances are not."""
+    """Only three 100 GiB volumes, three addresses and a KMS key have prices: 24.00 + 10.95 + 1 USD."""
     plan = plan_bringup(odd, Target("here", tmp_path), looked=False)
     assert plan.unpriced == ("m7a.xlarge: add its price to data/prices.csv",)
-    told = brief(plan)
-    assert "at least +35.95 USD" in told and "price unknown: m7a.xlarge" in told
-    assert "+0.00" not in told + summary(plan)
+    output = brief(plan)
+    assert "at least +35.95 USD" in output and "price unknown: m7a.xlarge" in output
+    assert "+0.00" not in output + summary(plan)
 
 
 def test_another_region_has_its_own_prices_where_the_table_has_them() -> None:
@@ -103,10 +103,10 @@ def test_another_region_has_its_own_prices_where_the_table_has_them() -> None:
 
 def test_a_region_that_the_table_lacks_is_priced_as_another_and_that_is_said() -> None:
     cluster = reference()
-    far = cluster.with_component(replace(cluster["us-east-1"], region="ap-south-1"))  # type: ignore[call-arg]
-    said = "no ap-south-1 prices for gp3, m6i.xlarge; using us-east-1 list prices"
-    assert borrowed(far) == (said,)
-    assert said in not_priced(explore(far, ["masters=3,5"], samples=200, worlds=200))
+    mumbai = cluster.with_component(replace(cluster["us-east-1"], region="ap-south-1"))  # type: ignore[call-arg]
+    note = "no ap-south-1 prices for gp3, m6i.xlarge; using us-east-1 list prices"
+    assert borrowed(mumbai) == (note,)
+    assert note in not_priced(explore(mumbai, ["masters=3,5"], samples=200, worlds=200))
 
 
 def test_another_cloud_has_no_prices_of_aws() -> None:

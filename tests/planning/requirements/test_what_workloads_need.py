@@ -1,4 +1,4 @@
-"""Machines held against what workloads need, not only against what the spec asks for."""
+"""Capacity checks use each workload's minimum requirements as well as its requests in the spec."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ SYSTEM_MEMORY = (384 + 100 + 50) * 2.0**20  # systemReserved, eviction threshold
 
 
 def of(cluster: Topology, machine: str, resource: str) -> Fit:
-    [one] = [f for f in fits(cluster, DAY) if (f.machine, f.resource) == (machine, resource)]
-    return one
+    [result] = [f for f in fits(cluster, DAY) if (f.machine, f.resource) == (machine, resource)]
+    return result
 
 
 def with_chain(name: str, machine: str, **asks: float) -> Topology:
-    """The reference cluster with a chain on another machine, asking for this much."""
+    """Return the reference cluster with a chain on `machine`. Requests default to zero."""
     cluster = reference()
-    wishes = {"cores": 0.0, "memory": 0.0, **asks}
-    return cluster.with_component(replace(cluster.workload(name), machines=(machine,), **wishes))
+    requests = {"cores": 0.0, "memory": 0.0, **asks}
+    return cluster.with_component(replace(cluster.workload(name), machines=(machine,), **requests))
 
 
 def test_solana_does_not_fit_a_machine_of_64_gib_however_little_it_asks_for() -> None:
-    """Agave asks for 256 GB and 12 cores of a validator."""
+    """Agave requires 256 GB and 12 cores for a validator."""
     small = with_chain("solana", "worker-3", memory=48 * GIB, cores=4)
     memory = of(small, "worker-3", "memory")
     assert not memory.fits
@@ -38,9 +38,9 @@ def test_solana_does_not_fit_a_machine_of_64_gib_however_little_it_asks_for() ->
 
 
 def test_solana_in_48_gib_does_not_fit_where_the_machine_is_large_enough() -> None:
-    asks = of(with_chain("solana", "worker-1", memory=48 * GIB, cores=16), "worker-1", "memory")
-    assert not asks.fits and all(part in asks.reason for part in ("solana", "48 GiB", "238.4 GiB"))
-    assert asks.used < asks.available
+    fit = of(with_chain("solana", "worker-1", memory=48 * GIB, cores=16), "worker-1", "memory")
+    assert not fit.fits and all(part in fit.reason for part in ("solana", "48 GiB", "238.4 GiB"))
+    assert fit.used < fit.available
 
 
 def test_an_rpc_node_needs_twice_the_memory_of_a_validator() -> None:
@@ -51,7 +51,7 @@ def test_an_rpc_node_needs_twice_the_memory_of_a_validator() -> None:
 
 
 def test_without_wishes_the_rows_are_there_all_the_same() -> None:
-    """Geth 8 GiB, a consensus client 5 at the least, Tron 16 GB; 4 and 8 cores (eth-docker, EIP-7870, TRON)."""
+    """Minimums: Geth 8 GiB, consensus client 5 GiB, Tron 16 GB; 4 and 8 cores (eth-docker, EIP-7870, TRON)."""
     cluster = with_chain("ethereum", "worker-3")
     cluster = cluster.with_component(replace(cluster.workload("tron"), cores=0.0, memory=0.0))
     small = cluster.with_component(replace(cluster.machine("worker-3"), cores=4, memory=16 * GIB))
@@ -59,7 +59,9 @@ def test_without_wishes_the_rows_are_there_all_the_same() -> None:
     assert (cores.fits, cores.used, cores.available) == (False, 12.15, 4)
     assert "ethereum, tron" in cores.reason
     assert of(small, "worker-3", "memory").used == pytest.approx(13 * GIB + 16e9 + SYSTEM_MEMORY)
-    rows = {one.resource for one in forecast(small, samples=100, day=DAY) if one.subject == "worker-3"}
+    rows = {
+        result.resource for result in forecast(small, samples=100, day=DAY) if result.subject == "worker-3"
+    }
     assert {"cores", "memory", "disk space"} <= rows
 
 
@@ -81,7 +83,7 @@ def test_a_disk_too_small_for_talos_does_not_fit() -> None:
 
 
 def on_volume(**does: float) -> Topology:
-    """Ethereum on an instance with one gp3 volume that does this much."""
+    """Return a cluster with Ethereum on a single gp3 volume of the given performance."""
     cluster = with_chain("ethereum", "worker-2")
     disks = (Disk("xvda", 4e12, "gp3", True, **does),)  # type: ignore[arg-type]
     return cluster.with_component(replace(cluster.machine("worker-2"), disks=disks))
@@ -95,27 +97,27 @@ def test_a_chain_does_not_fit_a_volume_as_gp3_comes() -> None:
 
 
 def test_etcd_and_vault_share_what_a_volume_does() -> None:
-    found = of(reference(), "master-1", "IOPS of xvda")
-    assert found.fits and found.available == 3_000
-    assert all(part in found.advice for part in ("3,500 IOPS", "xvda", "etcd and vault-server", "3,000"))
+    fit = of(reference(), "master-1", "IOPS of xvda")
+    assert fit.fits and fit.available == 3_000
+    assert all(part in fit.advice for part in ("3,500 IOPS", "xvda", "etcd and vault-server", "3,000"))
 
 
 def test_the_iops_of_io2_are_what_is_bought_and_unknown_where_that_is_not_said() -> None:
     cluster = reference()
     disks = (replace(cluster.machine("master-1").disks[0], medium="io2"),)
-    silent = cluster.with_component(replace(cluster.machine("master-1"), disks=disks))
-    assert of(silent, "master-1", "IOPS of xvda").unknown == "IOPS of xvda; set `iops` in the spec"
-    said = room(fits(silent, DAY), ())
-    assert not said.short and "unknown" in said.verdict
+    unspecified = cluster.with_component(replace(cluster.machine("master-1"), disks=disks))
+    assert of(unspecified, "master-1", "IOPS of xvda").unknown == "IOPS of xvda; set `iops` in the spec"
+    summary = room(fits(unspecified, DAY), ())
+    assert not summary.short and "unknown" in summary.verdict
 
 
 def test_everything_fits_is_said_only_where_everything_was_held_against_something() -> None:
     cluster = reference().with_component(replace(reference()["us-east-1--dc-1"], bandwidth=10e9))
     assert room(fits(cluster, DAY), forecast(cluster, samples=100, day=DAY)).verdict == "everything fits"
     grafana = Application(name="grafana", machines=("worker-2",))
-    said = room(fits(cluster.with_component(grafana), DAY), ())
-    assert not said.short and "unknown" in said.verdict
-    assert said.unknown == (
+    summary = room(fits(cluster.with_component(grafana), DAY), ())
+    assert not summary.short and "unknown" in summary.verdict
+    assert summary.unknown == (
         "worker-2: cores used by grafana; set `cores` in the spec",
         "worker-2: memory used by grafana; set `memory` in the spec",
     )
@@ -130,18 +132,20 @@ def test_a_quota_of_etcd_that_is_stated_is_the_limit() -> None:
     cluster = reference()
     raised = cluster.with_component(replace(cluster.raft_group("etcd"), quota=8 * GIB))
     quotas = [
-        next(one for one in forecast(c, samples=100, day=DAY) if one.resource == "database quota").limit
+        next(
+            result for result in forecast(c, samples=100, day=DAY) if result.resource == "database quota"
+        ).limit
         for c in (cluster, raised)
     ]
     assert quotas == [2 * GIB, 8 * GIB]
 
 
 def test_each_workload_says_what_it_runs_and_where_its_needs_are_read() -> None:
-    found = {node.workload: node for node in nodes(reference(), DAY)}
-    assert found["ethereum"].runs == "geth 1.17.0, full (assumed) + any consensus client"
-    assert found["solana"].runs == "agave 4.2.2, validator (assumed)"
-    assert any(text.endswith("2026-04") for text in found["ethereum"].sources)
-    assert found["tron"].storage.least == pytest.approx(2.3e12 + 760 * 1.79e9)
+    sizes = {node.workload: node for node in nodes(reference(), DAY)}
+    assert sizes["ethereum"].runs == "geth 1.17.0, full (assumed) + any consensus client"
+    assert sizes["solana"].runs == "agave 4.2.2, validator (assumed)"
+    assert any(text.endswith("2026-04") for text in sizes["ethereum"].sources)
+    assert sizes["tron"].storage.least == pytest.approx(2.3e12 + 760 * 1.79e9)
 
 
 def test_needs_grow_with_the_day_that_is_asked_about() -> None:
@@ -151,9 +155,9 @@ def test_needs_grow_with_the_day_that_is_asked_about() -> None:
     assert then["tron"] - now["tron"] == pytest.approx(731 * 1.79e9)
     days = [
         next(
-            one
-            for one in forecast(cluster, samples=2_000, day=day)
-            if one.subject + one.resource == "worker-3disk space"
+            result
+            for result in forecast(cluster, samples=2_000, day=day)
+            if result.subject + result.resource == "worker-3disk space"
         ).days_left.mid
         for day in (DAY, later)
     ]

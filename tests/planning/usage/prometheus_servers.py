@@ -97,4 +97,4 @@ def matrix(series, times, **more):
 
 
 def labelled(series, factor=1.0, **labels):
-    return [(own | labels, values * factor) for own, values in series]
+    return [(original | labels, values * factor) for original, values in series]

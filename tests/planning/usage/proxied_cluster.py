@@ -1,4 +1,4 @@
-"""Read usage through a real kube-apiserver, before and after granting the proxy right, and save both results.
+"""Save the usage read through a real kube-apiserver, before and after granting the proxy permission.
 
 Endpoints cannot have loopback addresses, so test_cluster_usage.py runs this in its own network and PID namespaces.
 """

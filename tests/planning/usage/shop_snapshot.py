@@ -13,7 +13,7 @@ def service(name, port, target=None, app=None, port_name="http"):
 
 def snapshot(*services):
     """Each node uses 1.5 cores and 5 GiB, and each of six web pods 0.2 cores and 1 GiB."""
-    objects = [("Service", one) for one in services]
+    objects = [("Service", manifest) for manifest in services]
     for machine in shop().machines:
         metadata = {"name": machine.name}
         addresses = [{"type": "InternalIP", "address": machine.address}]

@@ -42,7 +42,7 @@ def volume_history(request, nodes=({"node": "wk-1"},)):
 
 
 def sources(usage):
-    return {one.file for one in usage.series}
+    return {series.file for series in usage.series}
 
 
 @pytest.mark.parametrize("saved", [False, True])
@@ -57,7 +57,11 @@ def test_one_sample_is_current_use_without_growth(saved, tmp_path):
     assert table["growth_per_day"].isna().all()
     assert days_left(result) == days_left(capacity())
     assert result.headroom.date is None
-    totals = {one.resource: one.trend.level for one in cluster.inputs.measurements if one.subject == "web"}
+    totals = {
+        measurement.resource: measurement.trend.level
+        for measurement in cluster.inputs.measurements
+        if measurement.subject == "web"
+    }
     assert totals == pytest.approx({"cores": 1.2, "memory": 6 * GIB})
     assert all(any(note in shown for shown in result.notes) for note in usage.notes)
     assert result.plot().axes
@@ -79,7 +83,9 @@ def test_an_invalid_quantity_is_not_counted_as_zero():
     pod = damaged.of("PodMetrics")[0]
     pod.data["containers"][0]["usage"]["memory"] = "lots"
     usage = read_usage(damaged, None, False)
-    assert [one.name for one in usage.series if one.labels.get("pod") == pod.name] == ["pod cpu cores"]
+    assert [series.name for series in usage.series if series.labels.get("pod") == pod.name] == [
+        "pod cpu cores"
+    ]
     assert "1 of 6" in usage.notes[0]
 
 
@@ -103,7 +109,7 @@ def test_only_query_services_are_discovered():
         service("vmagent-stack", 8429),
         {"metadata": {"name": "prometheus"}, "spec": {"ports": None}},
     ]
-    assert [str(one).removeprefix("monitoring/") for one in find_services(services)] == [
+    assert [str(address).removeprefix("monitoring/") for address in find_services(services)] == [
         "kps-kube-prometheus-stack-prometheus:9090",
         "prometheus-server:80",
         "prometheus-operated:9090",
@@ -122,7 +128,7 @@ def test_a_server_without_our_nodes_is_skipped(monkeypatch):
         both = snapshot(PROMETHEUS, service("thanos-query", 9090))
         usage = read_usage(both, api, Prometheus(headers={"X-Scope-OrgID": "ops"}))
     assert sources(usage) == {"monitoring/thanos-query:9090", "metrics API"}
-    assert {(one.headers["X-Scope-OrgID"], one.headers["Authorization"]) for one in requests} == {
+    assert {(sent.headers["X-Scope-OrgID"], sent.headers["Authorization"]) for sent in requests} == {
         ("ops", None)
     }
 

@@ -24,19 +24,26 @@ def growing(value, quantity="memory-growth", workload="web", **more):
 )
 def test_the_date_is_the_first_day_without_room(row, days):
     cluster = growing(*row)
-    found = capacity(cluster).headroom
-    assert (found.status, found.days, found.pending) == ("ends", pytest.approx(days, abs=1), ("web",))
-    assert [survives(projected(cluster, found.date - timedelta(n), day=DAY)) for n in (1, 0)] == [True, False]
+    headroom = capacity(cluster).headroom
+    assert (headroom.status, headroom.days, headroom.pending) == (
+        "ends",
+        pytest.approx(days, abs=1),
+        ("web",),
+    )
+    assert [survives(projected(cluster, headroom.date - timedelta(n), day=DAY)) for n in (1, 0)] == [
+        True,
+        False,
+    ]
 
 
 def test_a_range_of_growth_gives_a_range_of_dates():
-    found = capacity(growing("100 %/y", low=50, high=200)).headroom
-    assert found.earliest < found.date < found.latest
+    headroom = capacity(growing("100 %/y", low=50, high=200)).headroom
+    assert headroom.earliest < headroom.date < headroom.latest
 
 
 def test_node_measurements_scale_the_requests():
-    found = capacity(usage=frame({f"wk-{n} memory (GiB)": 6 + 0.04 * DAYS for n in (1, 2, 3)})).headroom
-    assert (found.days, found.basis) == (pytest.approx(100, abs=1), ("measured on nodes",))
+    headroom = capacity(usage=frame({f"wk-{n} memory (GiB)": 6 + 0.04 * DAYS for n in (1, 2, 3)})).headroom
+    assert (headroom.days, headroom.basis) == (pytest.approx(100, abs=1), ("measured on nodes",))
 
 
 def test_answers_without_a_future_date():
@@ -50,5 +57,10 @@ def test_answers_without_a_future_date():
 def test_a_single_host_does_not_hide_the_date_for_nodes():
     spec = growing("1 GiB/month").to_dict()
     machines = [machine | {"host": "pve"} for machine in spec["machines"]]
-    found = capacity(shop(growth=spec["growth"], machines=machines, hosts=[{"name": "pve"}])).headroom
-    assert (found.status, found.domain, found.quorum_lost, found.nodes.days) == ("lost", "pve", ("pve",), 61)
+    headroom = capacity(shop(growth=spec["growth"], machines=machines, hosts=[{"name": "pve"}])).headroom
+    assert (headroom.status, headroom.domain, headroom.quorum_lost, headroom.nodes.days) == (
+        "lost",
+        "pve",
+        ("pve",),
+        61,
+    )

@@ -71,8 +71,8 @@ def test_incident_collection_takes_only_one_cluster(shared, tmp_path):
     assert not refused.files
     assert '"prod", "test"' in refused.missing[0]
     selected = collected(Prometheus(shared, selector="cluster=test"), tmp_path / "test")
-    series = [one for file in selected.files for one in json.loads(file.read_text())["data"]["result"]]
-    assert {one["metric"]["cluster"] for one in series} == {"test"}
+    series = [entry for file in selected.files for entry in json.loads(file.read_text())["data"]["result"]]
+    assert {entry["metric"]["cluster"] for entry in series} == {"test"}
     assert not selected.missing
 
 
@@ -99,7 +99,7 @@ def test_every_query_has_the_options_and_warnings_are_shown(job, tmp_path, monke
     with scripted(partial_response) as (base, requests):
         url = f"{base}/prefix/graph?dedup=false&g0.expr=up&step=1"
         if job == "capacity":
-            words = [
+            arguments = [
                 "capacity",
                 str(shop().save(tmp_path / "shop.yaml")),
                 "--on",
@@ -107,7 +107,7 @@ def test_every_query_has_the_options_and_warnings_are_shown(job, tmp_path, monke
                 "--samples",
                 "200",
             ]
-            words += [
+            arguments += [
                 "--prometheus",
                 url,
                 "--selector",
@@ -115,14 +115,14 @@ def test_every_query_has_the_options_and_warnings_are_shown(job, tmp_path, monke
                 "--prometheus-header",
                 "X-Scope-OrgID: ops",
             ]
-            shown = CliRunner().invoke(app, words).output
+            output = CliRunner().invoke(app, arguments).output
         else:
             result = collected(
                 Prometheus(url, selector="cluster=prod", headers={"X-Scope-OrgID": "ops"}), tmp_path
             )
-            assert [one.outcome for one in result.results if one.size] == [Outcome.CUT_SHORT]
-            shown = str(result.missing)
-    assert "store-7" in shown
+            assert [entry.outcome for entry in result.results if entry.size] == [Outcome.CUT_SHORT]
+            output = str(result.missing)
+    assert "store-7" in output
     for request in requests:
         [query] = request.form["query"]
         assert query.count('cluster="prod"') == query.count("{") >= max(1, query.count("["))

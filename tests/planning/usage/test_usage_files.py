@@ -26,20 +26,22 @@ def check_dates(cluster):
 
 
 def peaks(cluster):
-    return {(one.subject, one.part or one.resource): one.peak for one in cluster.inputs.measurements}
+    return {
+        (entry.subject, entry.part or entry.resource): entry.peak for entry in cluster.inputs.measurements
+    }
 
 
 @pytest.mark.parametrize(
-    ("label", "own"), [("cluster", "db"), ("k8s_cluster", "a"), ("fleet", "a"), ("cluster", "")]
+    ("label", "value"), [("cluster", "db"), ("k8s_cluster", "a"), ("fleet", "a"), ("cluster", "")]
 )
-def test_clusters_in_one_file_are_never_merged(tmp_path, label, own):
-    series = labelled(exported(), **{label: own}) + labelled(exported(), 3, **{label: "test"})
+def test_clusters_in_one_file_are_never_merged(tmp_path, label, value):
+    series = labelled(exported(), **{label: value}) + labelled(exported(), 3, **{label: "test"})
     file = saved(tmp_path / "all.json", series)
-    with pytest.raises(InputError, match=f'label {label} .* "{own}", "test"'):
+    with pytest.raises(InputError, match=f'label {label} .* "{value}", "test"'):
         with_inputs(shop(), usage=file)
     with pytest.raises(InputError, match='"test"'):
         with_inputs(shop(), usage=file, selector=f"{label}=typo")
-    check_dates(with_inputs(shop(), usage=file, selector=f"{label}={own}"))
+    check_dates(with_inputs(shop(), usage=file, selector=f"{label}={value}"))
 
 
 def test_clusters_in_separate_tables_are_never_merged():
@@ -57,7 +59,9 @@ def test_contradicting_files_without_a_cluster_label_are_refused(tmp_path):
 
 
 def test_ha_replicas_and_storage_backends_are_one_cluster(tmp_path):
-    series = [one for name in "ab" for one in labelled(exported(), cluster="prod", prometheus_replica=name)]
+    series = [
+        entry for name in "ab" for entry in labelled(exported(), cluster="prod", prometheus_replica=name)
+    ]
     series.append(({"__name__": "apiserver_storage_size_bytes", "cluster": "etcd-0"}, 1e9 + DAYS))
     cluster = with_inputs(shop(), usage=saved(tmp_path / "ha.json", series, warnings=["store-7 is down"]))
     check_dates(cluster)

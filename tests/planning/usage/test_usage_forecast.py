@@ -47,16 +47,16 @@ def test_the_command_reads_range_results_and_uses_the_measured_limits(tmp_path):
     result = [{"metric": m, "values": list(zip(TIMES, map(str, v), strict=True))} for m, v in exported()]
     (tmp_path / "a.json").write_text(json.dumps({"status": "success", "data": {"result": result[::2]}}))
     (tmp_path / "b.json").write_text(json.dumps(result[1::2]))
-    words = ["capacity", shop().save(tmp_path / "shop.yaml"), "--usage", *sorted(tmp_path.glob("*.json"))]
-    words = [*map(str, words), "--on", str(DAY), "--samples", "200"]
-    found = json.loads(CliRunner().invoke(app, [*words, "--json"]).stdout)
-    days = {(r["subject"], r["resource"]): r["days_left"]["mid"] for r in found["resources"]}
+    arguments = ["capacity", shop().save(tmp_path / "shop.yaml"), "--usage", *sorted(tmp_path.glob("*.json"))]
+    arguments = [*map(str, arguments), "--on", str(DAY), "--samples", "200"]
+    output = json.loads(CliRunner().invoke(app, [*arguments, "--json"]).stdout)
+    days = {(r["subject"], r["resource"]): r["days_left"]["mid"] for r in output["resources"]}
     assert {key: days[key] for key in EXPECTED_DAYS} == pytest.approx(EXPECTED_DAYS, rel=0.01)
-    use = {(r["component"], r["resource"]): (r["requested"], r["peak"]) for r in found["usage"]}
+    use = {(r["component"], r["resource"]): (r["requested"], r["peak"]) for r in output["usage"]}
     assert use["web", "memory"] == (3 * GIB, 2 * GIB)
     assert use["web", "cores"] == pytest.approx((0.5, 0.25))
-    assert found["headroom"]["days"] == pytest.approx(150, abs=1)  # three pods of 5 GiB fill a node
-    assert found["headroom"]["date"] in CliRunner().invoke(app, words).stdout.splitlines()[0]
+    assert output["headroom"]["days"] == pytest.approx(150, abs=1)  # three pods of 5 GiB fill a node
+    assert output["headroom"]["date"] in CliRunner().invoke(app, arguments).stdout.splitlines()[0]
 
 
 @pytest.mark.parametrize(
@@ -75,8 +75,8 @@ def test_the_command_reads_range_results_and_uses_the_measured_limits(tmp_path):
 def test_table_layouts_give_the_same_date(tmp_path, header, row):
     rows = [row.format(day=day, gb=238 + 2 * day, percent=(238 + 2 * day) / 4) for day in range(31, 10, -1)]
     (tmp_path / "export.csv").write_text("\n".join([header, *rows]))
-    found = days_left(capacity(usage=tmp_path / "export.csv"))
-    assert [days for (name, _), days in found.items() if name == "db"] == [pytest.approx(50, abs=0.1)]
+    output = days_left(capacity(usage=tmp_path / "export.csv"))
+    assert [days for (name, _), days in output.items() if name == "db"] == [pytest.approx(50, abs=0.1)]
 
 
 def test_bad_samples_are_reported_by_line(tmp_path):

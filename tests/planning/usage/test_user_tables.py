@@ -94,14 +94,14 @@ def test_a_memory_forecast_counts_every_pod():
     plain = meshlab.reference()
     pods = {"name": "indexer", "machines": ["worker-2"], "replicas": 2, "memory": "4GiB"}
     busy = meshlab.load(plain.to_dict() | {"applications": [pods]})
-    before, after = (capacity(one).to_frame()["used"]["worker-2", "memory"] for one in (plain, busy))
+    before, after = (capacity(cluster).to_frame()["used"]["worker-2", "memory"] for cluster in (plain, busy))
     assert after - before == 8 * GIB
 
 
 def test_an_audit_log_fills_the_raft_volume_only_without_its_own():
-    own = meshlab.reference()
-    shared = own.update("vault-server", audit_storage=0)
-    long, short = (days_left(capacity(one))["vault-server", "volume"] for one in (own, shared))
+    dedicated = meshlab.reference()
+    shared = dedicated.update("vault-server", audit_storage=0)
+    long, short = (days_left(capacity(cluster))["vault-server", "volume"] for cluster in (dedicated, shared))
     assert long > 50 * short
 
 
@@ -125,9 +125,9 @@ def test_a_price_that_cannot_be_converted_is_refused(price):
 
 
 def test_small_machines_and_network_volumes_are_listed_without_a_price():
-    found = shop().cost(samples=100).to_frame()
-    assert found["usd_per_month"].isna().all()
-    assert sorted(found["quantity"]) == [6, 400e9 / GIB]
+    items = shop().cost(samples=100).to_frame()
+    assert items["usd_per_month"].isna().all()
+    assert sorted(items["quantity"]) == [6, 400e9 / GIB]
 
 
 def test_a_host_is_paid_for_once_and_a_machine_by_its_own_price():

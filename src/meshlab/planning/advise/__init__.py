@@ -1,4 +1,4 @@
-"""The quorum advisor."""
+"""The quorum advisor: what to do, what to avoid and whom to page during an outage. Start with `advice.advise`."""
 
 from __future__ import annotations
 

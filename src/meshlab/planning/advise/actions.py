@@ -1,4 +1,4 @@
-"""The ways out: bring a voter back, replace it, rebuild a group; each with its steps and how long it takes."""
+"""Recovery actions for a Raft group (restore, replace or rebuild), with their steps and durations."""
 
 from __future__ import annotations
 
@@ -15,10 +15,11 @@ from meshlab.planning.advise.words import joined
 
 @dataclass(frozen=True)
 class Action:
-    """One way out. `keeps_data` is false where committed entries may be lost. `after` is the margin it leads to.
+    """One way to recover a Raft group.
 
-    `component` is what it brings back or replaces, or the group itself. An `exposure` of None: how long it takes is not
-    known.
+    `what` describes the action and `why` explains when it applies. `component` is the component restored or
+    replaced, or the group itself. `after` is the resulting quorum margin. `keeps_data` is false if committed
+    entries may be lost. `exposure` is None if the duration is unknown.
     """
 
     kind: str
@@ -33,75 +34,74 @@ class Action:
 
 
 def actions(topology: Topology, parameters: Parameters, now: Situation) -> tuple[Action, ...]:
-    """Gives the ways out for one group, the safest first.
+    """Return the recovery actions for one group, safest first.
 
-    Safest means: keeps the data; then ends with the larger margin; then the smaller probability that the quorum is
-    lost meanwhile (while it is lost already: the shorter time).
+    Actions that preserve data come first. Ties are broken by the larger resulting margin, then the lower
+    probability of losing quorum during the action, then the shorter duration.
     """
-    found = [
+    candidates = [
         _bring_back(topology, parameters, now, component)
         for component in sorted(now.down)
         if component in now.lost.values() or _stands_in_the_way(topology, now, component)
     ]
-    found += [
+    candidates += [
         action
         for voter in now.lost
         if now.serving and (action := _replace(topology, parameters, now, voter)) is not None
     ]
     if now.up and len(now.up) < now.group.quorum:
-        found.append(_rebuild(topology, parameters, now))
-    return tuple(sorted(found, key=lambda a: (not a.keeps_data, -a.after, *_times(a), a.what)))
+        candidates.append(_rebuild(topology, parameters, now))
+    return tuple(sorted(candidates, key=lambda a: (not a.keeps_data, -a.after, *_times(a), a.what)))
 
 
 def _times(action: Action) -> tuple[float, float]:
-    """Gives the probability that the quorum is lost meanwhile, and the seconds it takes; the worst where not known."""
-    known = action.exposure
-    return (known.risk.mid, known.seconds.mid) if known else (1.0, inf)
+    """Return the probability of quorum loss and the duration in seconds, or the worst case if unknown."""
+    estimate = action.exposure
+    return (estimate.risk.mid, estimate.seconds.mid) if estimate else (1.0, inf)
 
 
 def _stands_in_the_way(topology: Topology, now: Situation, component: str) -> bool:
-    """Whether the group would serve, or have a larger margin, with this component (a link, the mesh) back."""
+    """Return whether restoring a component, such as a link or the mesh, would raise the quorum margin."""
     return situation(topology, now.group, now.down - {component}).margin > now.margin
 
 
 def _bring_back(topology: Topology, parameters: Parameters, now: Situation, component: str) -> Action:
     part = topology[component]
-    back = [voter for voter, cause in now.lost.items() if cause == component]
-    then = situation(topology, now.group, now.down - {component})
-    parts = [part.reliability.repair] if part.reliability else []
+    restored_voters = [voter for voter, cause in now.lost.items() if cause == component]
+    status_after = situation(topology, now.group, now.down - {component})
+    durations = [part.reliability.repair] if part.reliability else []
     if component == now.group.name:
-        return _of_the_group_itself(topology, parameters, now, then.margin)
-    if not back:
+        return _of_the_group_itself(topology, parameters, now, status_after.margin)
+    if not restored_voters:
         return Action(
             "restore",
             f"restore {component}",
             "the voters are running but cannot reach each other",
             (f"restore {component}", f"wait for {now.group.name} to recover; it needs no other action"),
-            exposure(parts, now.breakers),
-            then.margin,
+            exposure(durations, now.breakers),
+            status_after.margin,
             True,
             _repair_source(part),
             component,
         )
-    parts.append(max((topology.machine(v).boot for v in back), key=lambda boot: boot.mean))
+    durations.append(max((topology.machine(v).boot for v in restored_voters), key=lambda boot: boot.mean))
     steps = [
         f"restore {component}" if part.kind != "machine" else f"bring {component} back with its disk intact"
     ]
     if _sealed_after_restart(topology, now.group):
-        parts.append(parameters.distribution("vault.unseal-by-people"))
+        durations.append(parameters.distribution("vault.unseal-by-people"))
         steps.append(
-            f"unseal Vault on {joined(back)}: with a Shamir seal, a restarted pod needs the unseal keys"
+            f"unseal Vault on {joined(restored_voters)}: with a Shamir seal, a restarted pod needs the unseal keys"
         )
-    steps.append(
-        f"wait for {joined(back)} to rejoin {now.group.name} as {'a voter' if len(back) == 1 else 'voters'}"
-    )
+    role = "a voter" if len(restored_voters) == 1 else "voters"
+    steps.append(f"wait for {joined(restored_voters)} to rejoin {now.group.name} as {role}")
     return Action(
         "bring-back",
         f"bring back {component}",
-        f"the data on {joined(back)} is intact: only a short Raft catch-up is needed",
+        f"the data on {joined(restored_voters)} is intact: only a short Raft catch-up is needed",
         tuple(steps),
-        exposure(parts, now.breakers),
-        then.margin,
+        exposure(durations, now.breakers),
+        status_after.margin,
         True,
         _repair_source(part),
         component,
@@ -109,7 +109,7 @@ def _bring_back(topology: Topology, parameters: Parameters, now: Situation, comp
 
 
 def _of_the_group_itself(topology: Topology, parameters: Parameters, now: Situation, after: int) -> Action:
-    """What to do for a group that does not serve although its machines answer: the fault is in its processes."""
+    """Return the action for a group that is unavailable although its machines are up."""
     name = now.group.name
     voters = joined(now.group.voters)
     if _sealed_after_restart(topology, now.group):
@@ -144,32 +144,32 @@ def _of_the_group_itself(topology: Topology, parameters: Parameters, now: Situat
 
 
 def _replace(topology: Topology, parameters: Parameters, now: Situation, voter: str) -> Action | None:
-    """Replaces a dead voter in the cloud by a new machine: remove first, then add (Talos 5.5; etcd runtime docs)."""
+    """Plan the replacement of a failed cloud voter: remove it first, then add (etcd docs, Runtime reconfiguration)."""
     machine = topology.machine(voter)
     if not machine.instance_type:
         return None
-    place = _zone_for(topology, machine, now.down)
-    if place is None:
+    zone = _zone_for(topology, machine, now.down)
+    if zone is None:
         return None
-    moved = _moved(topology, machine, place)
-    then = situation(moved, moved.raft_group(now.group.name), now.down - {voter})
+    moved = _moved(topology, machine, zone)
+    status_after = situation(moved, moved.raft_group(now.group.name), now.down - {voter})
     if now.group.engine == "etcd":
         remove = f"remove the failed member {voter} first (talosctl etcd remove-member on a healthy voter)"
         join = "Talos adds the new member as a learner and promotes it once it has caught up"
     else:
         remove = f"remove the failed peer {voter} first (raft remove-peer on the active node)"
         join = "unseal and join an empty pod; autopilot promotes it after its stabilisation time"
-    where = f" in {place}" if place != machine.zone else ""
-    parts = [parameters.distribution(f"{_engine(now.group)}.member-replace"), machine.boot]
+    location = f" in {zone}" if zone != machine.zone else ""
+    durations = [parameters.distribution(f"{_engine(now.group)}.member-replace"), machine.boot]
     if _sealed_after_restart(topology, now.group):
-        parts.append(parameters.distribution("vault.unseal-by-people"))
+        durations.append(parameters.distribution("vault.unseal-by-people"))
     return Action(
         "replace",
-        f"replace {voter} with a new machine{where}",
+        f"replace {voter} with a new machine{location}",
         "use this if the machine's disk is permanently lost",
-        (remove, f"launch a new control-plane node{where} with the same machine config", join),
-        exposure(parts, now.breakers),
-        then.margin,
+        (remove, f"launch a new control-plane node{location} with the same machine config", join),
+        exposure(durations, now.breakers),
+        status_after.margin,
         True,
         parameters[f"{_engine(now.group)}.member-replace"].source,
         voter,
@@ -197,15 +197,18 @@ def _rebuild(topology: Topology, parameters: Parameters, now: Situation) -> Acti
             "join empty pods one at a time, or restore the latest Raft snapshot into a new cluster",
         )
         source = "OpenBao and Vault: lost quorum recovery with peers.json [R]"
-    parts = [parameters.distribution(f"{_engine(now.group)}.member-replace"), topology.machine(survivor).boot]
+    durations = [
+        parameters.distribution(f"{_engine(now.group)}.member-replace"),
+        topology.machine(survivor).boot,
+    ]
     if _sealed_after_restart(topology, now.group):
-        parts.append(parameters.distribution("vault.unseal-by-people"))
+        durations.append(parameters.distribution("vault.unseal-by-people"))
     return Action(
         "rebuild",
         f"rebuild {now.group.name} from the data on {joined(now.up)}",
         "only if the failed voters are permanently lost: committed writes that the survivors lack are lost",
         steps,
-        exposure(parts, ()),
+        exposure(durations, ()),
         0,
         False,
         source,
@@ -214,7 +217,7 @@ def _rebuild(topology: Topology, parameters: Parameters, now: Situation) -> Acti
 
 
 def _zone_for(topology: Topology, machine: Machine, down: frozenset[str]) -> str | None:
-    """Gives the zone for a replacement: its own, else the working zone of the site with the fewest voters."""
+    """Return the machine's zone if it is up, otherwise the site's healthy zone with the fewest voters."""
     if machine.site in down:
         return None
     if machine.zone not in down:
@@ -229,7 +232,7 @@ def _moved(topology: Topology, machine: Machine, place: str) -> Topology:
 
 
 def _engine(group: RaftGroup) -> str:
-    """The prefix of the engine's parameters; a group may have any name."""
+    """Return the parameter prefix of the group's engine, which may differ from the group's name."""
     return "etcd" if group.engine == "etcd" else "vault"
 
 
@@ -238,5 +241,5 @@ def _sealed_after_restart(topology: Topology, group: RaftGroup) -> bool:
 
 
 def _repair_source(part: Component) -> str:
-    spread = part.reliability.repair.source if part.reliability else ""
-    return f"repair time of {part.name}: {spread or part.source or 'no source given'}"
+    distribution_source = part.reliability.repair.source if part.reliability else ""
+    return f"repair time of {part.name}: {distribution_source or part.source or 'no source given'}"

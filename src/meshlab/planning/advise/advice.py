@@ -1,4 +1,4 @@
-"""The quorum advisor: how each raft group stands now, what must not be done, and the safest way out."""
+"""Advice for each Raft group: its quorum status, actions to avoid and the safest recovery."""
 
 from __future__ import annotations
 
@@ -15,13 +15,15 @@ from meshlab.planning.advise.situation import YEAR, Situation, situation
 
 @dataclass(frozen=True)
 class Advice:
-    """What there is to say of one raft group; `actions` the safest first, none where nothing is down."""
+    """Advice for one Raft group. `now` is its status. `actions` is sorted safest first, and empty if nothing is
+    down.
+    """
 
     now: Situation
     prohibitions: tuple[Prohibition, ...]
     actions: tuple[Action, ...]
     full: bool = False
-    """Whether it refuses writes for want of space, whatever its voters do."""
+    """Whether the group rejects writes because it is out of space, regardless of quorum."""
 
     @property
     def group(self) -> str:
@@ -29,55 +31,55 @@ class Advice:
 
     @property
     def verdict(self) -> str:
-        """One sentence for the person who is on call."""
-        now = self.now
+        """A one-sentence summary for the on-call engineer."""
+        status = self.now
         voters = len(self.now.group.voters)
-        has = f"{self.group} has {len(now.up)} of {voters} voters"
-        if self.group in now.down:
-            return f"{self.group} is unavailable, although {len(now.up)} of {voters} voter machines are up"
-        if not now.serving and len(now.up) >= now.group.quorum:
-            return f"{has}, but they cannot reach each other: unavailable"
-        if not now.serving:
-            return f"{has} and needs {now.group.quorum}: no quorum, no writes"
-        spare = f"can lose {now.margin} more" if now.margin else "one more failure loses quorum"
+        prefix = f"{self.group} has {len(status.up)} of {voters} voters"
+        if self.group in status.down:
+            return f"{self.group} is unavailable, although {len(status.up)} of {voters} voter machines are up"
+        if not status.serving and len(status.up) >= status.group.quorum:
+            return f"{prefix}, but they cannot reach each other: unavailable"
+        if not status.serving:
+            return f"{prefix} and needs {status.group.quorum}: no quorum, no writes"
+        tolerance = f"can lose {status.margin} more" if status.margin else "one more failure loses quorum"
         if self.full:
-            return f"{has} and quorum, but rejects writes (NOSPACE); {spare}"
-        if now.margin == 0:
-            return f"{has} and needs {now.group.quorum}: available; {spare}"
-        return f"{has}: available; {spare}"
+            return f"{prefix} and quorum, but rejects writes (NOSPACE); {tolerance}"
+        if status.margin == 0:
+            return f"{prefix} and needs {status.group.quorum}: available; {tolerance}"
+        return f"{prefix}: available; {tolerance}"
 
     def to_dict(self) -> dict[str, Any]:
-        """Gives the advice as plain data (times in seconds, rates per year)."""
-        now = self.now
+        """Return JSON-compatible data, with times in seconds and rates per year."""
+        status = self.now
         return {
             "group": self.group,
-            "state": str(State.DOWN if self.full and now.serving else now.state),
+            "state": str(State.DOWN if self.full and status.serving else status.state),
             "verdict": self.verdict,
-            "voters": list(now.group.voters),
-            "up": list(now.up),
-            "lost": now.lost,
-            "quorum": now.group.quorum,
-            "margin": now.margin,
+            "voters": list(status.group.voters),
+            "up": list(status.up),
+            "lost": status.lost,
+            "quorum": status.group.quorum,
+            "margin": status.margin,
             "next_loss_ends_it": [
-                {"component": b.component, "failures_per_year": b.reliability.rate * YEAR}
-                for b in now.breakers
+                {"component": critical.component, "failures_per_year": critical.reliability.rate * YEAR}
+                for critical in status.breakers
             ],
-            "must_not": [asdict(p) for p in self.prohibitions],
+            "must_not": [asdict(prohibition) for prohibition in self.prohibitions],
             "actions": [
                 {
-                    "kind": a.kind,
-                    "what": a.what,
-                    "why": a.why,
-                    "steps": list(a.steps),
-                    "exposed_s": _interval(a.exposure.seconds) if a.exposure else None,
+                    "kind": action.kind,
+                    "what": action.what,
+                    "why": action.why,
+                    "steps": list(action.steps),
+                    "exposed_s": _interval(action.exposure.seconds) if action.exposure else None,
                     "quorum_loss_probability": (
-                        _interval(a.exposure.risk) if now.serving and a.exposure else None
+                        _interval(action.exposure.risk) if status.serving and action.exposure else None
                     ),
-                    "margin_after": a.after,
-                    "keeps_data": a.keeps_data,
-                    "source": a.source,
+                    "margin_after": action.after,
+                    "keeps_data": action.keeps_data,
+                    "source": action.source,
                 }
-                for a in self.actions
+                for action in self.actions
             ],
         }
 
@@ -85,7 +87,7 @@ class Advice:
 def advise(
     topology: Topology, down: Iterable[str] = (), parameters: Parameters | None = None
 ) -> tuple[Advice, ...]:
-    """Gives the advice for every raft group, each on its own: etcd and Vault share machines, not their state.
+    """Return separate advice for each Raft group, since etcd and Vault share machines but not state.
 
     Parameters
     ----------
@@ -106,15 +108,17 @@ def advise(
     >>> etcd.actions[0].what
     'bring back master-2'
     """
-    known = parameters or Parameters.for_topology(topology)
-    gone = frozenset(down)
-    for name in gone:
-        topology[name]
-    found = []
+    effective_parameters = parameters or Parameters.for_topology(topology)
+    down_names = frozenset(down)
+    for name in down_names:
+        topology[name]  # raises UnknownComponent
+    results = []
     for group in topology.raft_groups:
-        now = situation(topology, group, gone)
-        found.append(Advice(now, prohibitions(topology, now), actions(topology, known, now)))
-    return tuple(found)
+        status = situation(topology, group, down_names)
+        results.append(
+            Advice(status, prohibitions(topology, status), actions(topology, effective_parameters, status))
+        )
+    return tuple(results)
 
 
 def _interval(estimate: Any) -> dict[str, float | str]:

@@ -1,4 +1,4 @@
-"""How long a way out takes, and how likely the quorum is lost meanwhile."""
+"""Estimate the duration of a recovery action and the probability of losing quorum during it."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SAMPLES = 20_000
 
 @dataclass(frozen=True)
 class Exposure:
-    """Seconds until the way out is done, and the probability that the quorum is lost before.
+    """The duration of a recovery action, and the probability that quorum is lost before it completes.
 
     ``risk.mid`` is the expectation at the failure rates of the spec; ``low`` and ``high`` are the expectations at
     the ends of the rates' intervals (all low, all high: an outer bound).
@@ -31,29 +31,30 @@ class Exposure:
 
 
 def exposure(parts: Sequence[Distribution], breakers: Sequence[Breaker], *, seed: int = 0) -> Exposure | None:
-    """Gives the exposure of a way out whose `parts` follow one another; None where no part has a time that is known.
+    """Estimate the exposure of consecutive steps with the given `durations`; return None if there are none.
 
     Notes
     -----
-    While it lasts (T seconds), failures of the breakers come as a Poisson process of rate r, so the quorum is lost
-    with probability 1 - E[exp(-r T)]. That two components fail meanwhile whose losses only together take the
-    quorum is left out: it is of second order in r T (a test holds it against a simulation of all failures).
+    During the T seconds of the action, critical components fail as a Poisson process of rate r, so quorum is
+    lost with probability 1 - E[exp(-r T)]. Pairs of failures that only break quorum together are ignored,
+    because they are of second order in r T. A test compares the result with a simulation of all failures.
     """
     import numpy as np
 
     if not parts:
         return None
     rng = np.random.Generator(np.random.Philox(key=[seed, len(parts)]))
-    time = np.zeros(SAMPLES)
-    for part in parts:
-        time = time + np.asarray(part.sample(rng, SAMPLES))
+    total_s = np.zeros(SAMPLES)
+    for duration in parts:
+        total_s = total_s + np.asarray(duration.sample(rng, SAMPLES))
     method = f"{SAMPLES} samples, seed {seed}"
-    rates = [sum(b.reliability.rate for b in breakers)]
-    rates.append(sum(b.reliability.low or b.reliability.rate for b in breakers))
-    rates.append(sum(b.reliability.high or b.reliability.rate for b in breakers))
-    mid, low, high = (_lost(rate, time) for rate in rates)
+    rates = [sum(critical.reliability.rate for critical in breakers)]
+    rates.append(sum(critical.reliability.low or critical.reliability.rate for critical in breakers))
+    rates.append(sum(critical.reliability.high or critical.reliability.rate for critical in breakers))
+    mid, low, high = (_lost(rate, total_s) for rate in rates)
     return Exposure(
-        Estimate.of(time, method=method), Estimate(low, mid, high, 0.9, f"1 - E[exp(-rate x time)], {method}")
+        Estimate.of(total_s, method=method),
+        Estimate(low, mid, high, 0.9, f"1 - E[exp(-rate x time)], {method}"),
     )
 
 

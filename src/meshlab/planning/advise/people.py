@@ -1,4 +1,4 @@
-"""Whom to wake: a spec names no persons, so each is named by what only they can do."""
+"""Decide whom to page. A spec names no people, so responders are identified by role."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ DATA_OWNER = "someone authorised to accept the loss of committed data"
 
 @dataclass(frozen=True)
 class Wake:
-    """Somebody who is needed, for what, and for which parts.
+    """A responder to page (`who`), the reason (`why`) and the affected components.
 
-    `at_once` is false where every raft group serves with a voter to spare.
+    `at_once` is false if every Raft group is available and can lose another voter.
     """
 
     who: str
@@ -35,58 +35,67 @@ def whom_to_wake(
     sealed: Collection[str] = (),
     unwell: Collection[str] = (),
 ) -> tuple[Wake, ...]:
-    """Gives who is needed, each once; nobody where all is well.
+    """Return one escalation per responder that is needed.
 
     Parameters
     ----------
-    sealed, unwell
-        The machines whose pod of Vault is sealed, and the parts that run and have something else.
+    sealed
+        Machines whose Vault pod is sealed.
+    unwell
+        Components that are running but unhealthy for another reason.
     """
     groups = tuple(groups)
     needed = [(_looks_after(topology, name), f"{name} is down", [name]) for name in down]
     needed += [(OPERATOR, f"{name} is unhealthy", [name]) for name in unwell]
     for advice in groups:
         needed += _for_group(topology, advice, sealed)
-    why: dict[str, dict[str, None]] = {}
-    parts: dict[str, dict[str, None]] = {}
-    for who, reason, names in needed:
-        why.setdefault(who, {})[reason] = None
-        parts.setdefault(who, {}).update(dict.fromkeys(names))
-    at_once = any(one.full or one.now.margin <= 0 for one in groups)
-    return tuple(Wake(who, "; ".join(reasons), at_once, tuple(parts[who])) for who, reasons in why.items())
+    reasons_by_role: dict[str, dict[str, None]] = {}
+    components_by_role: dict[str, dict[str, None]] = {}
+    for role, reason, names in needed:
+        reasons_by_role.setdefault(role, {})[reason] = None
+        components_by_role.setdefault(role, {}).update(dict.fromkeys(names))
+    is_urgent = any(group.full or group.now.margin <= 0 for group in groups)
+    return tuple(
+        Wake(role, "; ".join(reasons), is_urgent, tuple(components_by_role[role]))
+        for role, reasons in reasons_by_role.items()
+    )
 
 
 def _looks_after(topology: Topology, name: str) -> str:
-    part = topology[name]
-    if part.kind in ("site", "zone", "machine", "group") and (machines := topology.machines_in(name)):
+    component = topology[name]
+    if component.kind in ("site", "zone", "machine", "group") and (machines := topology.machines_in(name)):
         site = machines[0].site
         if machines[0].instance_type:
             return f"the cloud account owner for {site}"
         return f"on-site staff at {site}"
-    if part.kind in ("link", "overlay"):
+    if component.kind in ("link", "overlay"):
         return "the network operator"
-    return f"the operator of {name}" if part.kind == "workload" else OPERATOR
+    return f"the operator of {name}" if component.kind == "workload" else OPERATOR
 
 
 def _for_group(
     topology: Topology, advice: Advice, sealed: Collection[str]
 ) -> Iterator[tuple[str, str, list[str]]]:
-    now = advice.now
+    status = advice.now
     name = advice.group
-    seals = {one.seal for one in topology.workloads if one.group == name and one.role == "vault"}
-    closed = [voter for voter in now.group.voters if voter in sealed] if seals else []
+    seals = {
+        workload.seal
+        for workload in topology.workloads
+        if workload.group == name and workload.role == "vault"
+    }
+    sealed_voters = [voter for voter in status.group.voters if voter in sealed] if seals else []
     if "shamir" in seals:
-        if closed:
-            yield KEY_HOLDERS, f"the unseal keys are needed to unseal {joined(closed)}", closed
-        if away := [voter for voter in now.lost if voter not in closed]:
-            yield KEY_HOLDERS, f"Vault on {joined(away)} will be sealed after a restart", away
-        if name in now.down:
+        if sealed_voters:
+            yield KEY_HOLDERS, f"the unseal keys are needed to unseal {joined(sealed_voters)}", sealed_voters
+        if down_voters := [voter for voter in status.lost if voter not in sealed_voters]:
+            yield KEY_HOLDERS, f"Vault on {joined(down_voters)} will be sealed after a restart", down_voters
+        if name in status.down:
             yield KEY_HOLDERS, f"the {name} pods are probably sealed", [name]
-    elif closed:
+    elif sealed_voters:
         yield (
             "the operator of Vault's auto-unseal KMS",
-            f"auto-unseal has not unsealed {joined(closed)}",
-            closed,
+            f"auto-unseal has not unsealed {joined(sealed_voters)}",
+            sealed_voters,
         )
     if advice.actions and not any(action.keeps_data for action in advice.actions):
         yield DATA_OWNER, f"{name} must be rebuilt to regain quorum", [name]

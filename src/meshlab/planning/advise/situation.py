@@ -1,4 +1,4 @@
-"""How a raft group stands with some components down: who is in its quorum, its margin, what would end it."""
+"""The quorum status of a Raft group during an outage: live voters, margin and single points of failure."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _MOST_LOOKED_AT = 1_000
 
 @dataclass(frozen=True)
 class Breaker:
-    """A component that still works and whose loss would take the group's quorum; `rate` in failures a second."""
+    """A working component whose failure would break the group's quorum."""
 
     component: str
     reliability: Reliability
@@ -24,11 +24,12 @@ class Breaker:
 
 @dataclass(frozen=True)
 class Situation:
-    """One raft group with some components down.
+    """The status of one Raft group with some components down.
 
-    ``up`` are the voters whose machine has power, ``lost`` the others with the component that took each.
-    ``margin`` is how many more voters may be lost, whichever they are, with the quorum kept; below zero it is how
-    many voters are missing. ``breakers`` are the single components whose loss would take the quorum from here.
+    ``up`` lists the voters whose machine is running. ``lost`` maps each other voter to the failed component
+    that contains it. ``margin`` is the number of further voters, chosen arbitrarily, that can fail without
+    losing quorum; a negative margin counts the missing voters. ``breakers`` are the remaining single points of
+    failure.
     """
 
     group: RaftGroup
@@ -45,12 +46,12 @@ class Situation:
 
     @property
     def rate(self) -> float:
-        """Failures a second of what would take the quorum: the sum over the breakers."""
+        """The combined failure rate, per second, of the single points of failure."""
         return sum(b.reliability.rate for b in self.breakers)
 
 
 def situation(topology: Topology, group: RaftGroup, down: frozenset[str]) -> Situation:
-    """Gives how a group stands.
+    """Return the status of a group while the components in `down` are down.
 
     Raises
     ------
@@ -72,9 +73,9 @@ def situation(topology: Topology, group: RaftGroup, down: frozenset[str]) -> Sit
 
 
 def _taken_by(topology: Topology, voter: str, down: frozenset[str]) -> str:
-    """Gives the component that took a voter: the largest of site, zone, group, machine; empty when it is up."""
-    holders = [name for name in down if _holds(topology, name, voter)]
-    return max(holders, key=lambda name: (len(topology.machines_in(name)), name), default="")
+    """Return the largest failed site, zone, group or machine that contains a voter; empty if the voter is up."""
+    domains = [name for name in down if _holds(topology, name, voter)]
+    return max(domains, key=lambda name: (len(topology.machines_in(name)), name), default="")
 
 
 def _holds(topology: Topology, name: str, voter: str) -> bool:
@@ -86,15 +87,15 @@ def _margin(
 ) -> int:
     if not state.serving:
         return min(len(up) - group.quorum, -1)
-    for more in range(1, len(up) + 1):
-        # By count: who can still reach whom was looked at for fewer.
-        if comb(len(up), more) > _MOST_LOOKED_AT:
-            return max(len(up) - group.quorum, more - 1)
+    for failure_count in range(1, len(up) + 1):
+        # Too many combinations: count voters instead. Reachability was checked for smaller sets.
+        if comb(len(up), failure_count) > _MOST_LOOKED_AT:
+            return max(len(up) - group.quorum, failure_count - 1)
         if any(
             not raft_standing(topology, group, down | set(chosen)).serving
-            for chosen in combinations(up, more)
+            for chosen in combinations(up, failure_count)
         ):
-            return more - 1
+            return failure_count - 1
     return len(up)
 
 
@@ -107,9 +108,14 @@ def _breakers(topology: Topology, group: RaftGroup, down: frozenset[str]) -> tup
 
 
 def _that_can_fail(topology: Topology, down: frozenset[str]) -> tuple[Component, ...]:
-    gone = {machine.name for name in down if name in topology for machine in topology.machines_in(name)}
+    down_machines = {
+        machine.name for name in down if name in topology for machine in topology.machines_in(name)
+    }
     return tuple(
-        c
-        for c in topology
-        if c.reliability and c.name not in down and c.name not in gone and c.kind != "raft-group"
+        component
+        for component in topology
+        if component.reliability
+        and component.name not in down
+        and component.name not in down_machines
+        and component.kind != "raft-group"
     )

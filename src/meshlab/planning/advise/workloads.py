@@ -28,7 +28,7 @@ _REMEDIES = {
 
 @dataclass(frozen=True)
 class WorkloadAdvice:
-    """What to do for the workloads that share one `cause` (see `WorkloadState`). `example` describes the first."""
+    """The remedy for workloads that share one `cause` (see `WorkloadState`). `example` describes the first."""
 
     cause: str
     unavailable: tuple[str, ...]
@@ -46,14 +46,16 @@ def advise_workloads(topology: Topology, down: Iterable[str]) -> tuple[WorkloadA
     """Return one piece of advice per cause for the ordinary workloads that stay down or degraded."""
     ordinary = {workload.name for workload in topology.applications}
     groups: dict[str, list[WorkloadState]] = {cause: [] for cause in _REMEDIES}
-    for one in sorted(workload_states(topology, down) if ordinary else (), key=lambda w: w.state.serving):
-        if one.name in ordinary and one.cause in groups:
-            groups[one.cause].append(one)
+    for affected in sorted(
+        workload_states(topology, down) if ordinary else (), key=lambda w: w.state.serving
+    ):
+        if affected.name in ordinary and affected.cause in groups:
+            groups[affected.cause].append(affected)
     return tuple(
         WorkloadAdvice(
             cause,
-            tuple(one.name for one in group if not one.state.serving),
-            tuple(one.name for one in group if one.state.serving),
+            tuple(affected.name for affected in group if not affected.state.serving),
+            tuple(affected.name for affected in group if affected.state.serving),
             f"{group[0].name}: {group[0].detail}" if len(group) > 1 else group[0].detail,
             _REMEDIES[cause],
         )

@@ -1,4 +1,7 @@
-"""Whether it is big enough, until when, and how long a node needs to come back."""
+"""Capacity analysis: whether workloads fit, when resources run out, and how long nodes take to recover.
+
+Start with `fits` for today's capacity and `forecast` for the future.
+"""
 
 from __future__ import annotations
 

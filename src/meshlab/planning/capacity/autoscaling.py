@@ -1,4 +1,4 @@
-"""Check whether the cluster has room for its autoscaled workloads at their maximum size."""
+"""Check whether the cluster has capacity for its autoscaled workloads at their maximum size."""
 
 from __future__ import annotations
 
@@ -16,15 +16,19 @@ def autoscaling_warning(topology: Topology, domains: Sequence[str]) -> str:
     slots = sum(machine.max_pods for machine in topology.machines)
     scaled = {}
     for workload in topology.applications:
-        more = min(workload.max_replicas - workload.replicas, slots)
-        if more > 0:
-            replicas = workload.replicas + more
-            unscheduled = workload.unscheduled + more
+        added = min(workload.max_replicas - workload.replicas, slots)
+        if added > 0:
+            replicas = workload.replicas + added
+            unscheduled = workload.unscheduled + added
             scaled[workload.name] = replace(workload, replicas=replicas, unscheduled=unscheduled)
     if not scaled:
         return ""
-    largest = replace(topology, components=tuple(scaled.get(one.name, one) for one in topology))
+    largest = replace(
+        topology, components=tuple(scaled.get(component.name, component) for component in topology)
+    )
     if survives(largest, domains, capacity_only=True) is not False:
         return ""
-    maxima = listed((f"{one.max_replicas} replicas of {one.name}" for one in scaled.values()), 3)
+    maxima = listed(
+        (f"{component.max_replicas} replicas of {component.name}" for component in scaled.values()), 3
+    )
     return f"There is no N+1 capacity if the autoscalers reach their maximum ({maxima})"

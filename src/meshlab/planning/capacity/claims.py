@@ -1,4 +1,4 @@
-"""What claims a limited resource: how much of it is used in each world, how fast that grows, where it ends."""
+"""Sample the current usage and daily growth of each limited resource."""
 
 from __future__ import annotations
 
@@ -46,9 +46,9 @@ WIREGUARD_RATE = 3e9
 
 @dataclass(frozen=True)
 class Claim:
-    """One limited resource of one machine or group, in every world: `used` now, `daily` growth, in `unit`.
+    """Samples of the current usage (`used`) and `daily` growth of one limited resource, in `unit`.
 
-    ``source`` is the provenance of what is used, ``growth_sources`` that of each row that `daily` is drawn from.
+    ``source`` cites the usage, and ``growth_sources`` cites each row that `daily` is sampled from.
     """
 
     subject: str
@@ -77,61 +77,69 @@ class _Use(NamedTuple):
         self, subject: str, resource: str, limit: float, consequence: str, users: Sequence[str] = ()
     ) -> Claim:
         unit = "cores" if resource == "cores" else "B"
-        who = tuple(users) or (subject,)
-        return Claim(subject, resource, unit, self.used, self.daily, limit, consequence, who, *self[2:])
+        user_names = tuple(users) or (subject,)
+        return Claim(
+            subject, resource, unit, self.used, self.daily, limit, consequence, user_names, *self[2:]
+        )
 
 
 @dataclass(frozen=True)
 class Runs:
-    """A workload by its name, and whose rows of the tables are its own."""
+    """A workload's name and the selector for its table rows."""
 
     name: str
     kind: Kind
 
 
 def claims(topology: Topology, worlds: Worlds, sent: Draws) -> Iterator[Claim]:
-    """Gives every claim that the topology and the table of growth have numbers for.
+    """Yield the consumption of every resource for which the topology or the growth table has data.
 
-    Parameters
-    ----------
-    sent
-        What the control plane itself sends, in as many worlds of the same seed.
+    `traffic_sampler` samples control-plane traffic, with the same sample count and seed as `sampler`.
     """
     from meshlab.model.scheduling import place
 
     needs = Needs(topology, worlds.day)
     placement = place(topology)
-    runs = {w.name: Runs(w.name, kind_of(w, topology)) for w in topology.all_workloads}
+    consumers_by_name = {w.name: Runs(w.name, kind_of(w, topology)) for w in topology.all_workloads}
     measured: dict[tuple[str, str], list[Measurement]] = {}
-    for found in measurements(topology):
-        measured.setdefault((found.subject, found.resource), []).append(found)
-        yield from _measured(topology, found, worlds)
+    for measurement in measurements(topology):
+        measured.setdefault((measurement.subject, measurement.resource), []).append(measurement)
+        yield from _measured(topology, measurement, worlds)
     for machine in topology.machines:
         pods = [
             topology.workload(name) for name, n in placement.pods_on(machine.name).items() for _ in range(n)
         ]
-        loads = [runs[w.name] for w in pods if not w.group]
-        local = [runs[w.name] for w in pods if not w.group and w.volume == "local"]
+        consumers = [consumers_by_name[w.name] for w in pods if not w.group]
+        local = [consumers_by_name[w.name] for w in pods if not w.group and w.volume == "local"]
         yield from _disk(machine, local, worlds, measured)
-        worn = [w for w in loads if worlds.knows(w.kind, "writes")]
+        writers = [w for w in consumers if worlds.knows(w.kind, "writes")]
         disk = disk_of_data(machine)
-        if worn and disk is not None and disk.endurance:
-            yield _endurance(machine, disk, worn, worlds)
-        busy = [w for w in loads if worlds.knows(w.kind, "traffic")]
-        if busy and machine.network_rate:
-            yield _traffic(machine.name, "network", machine.network_rate, busy, worlds)
+        if writers and disk is not None and disk.endurance:
+            yield _endurance(machine, disk, writers, worlds)
+        senders = [w for w in consumers if worlds.knows(w.kind, "traffic")]
+        if senders and machine.network_rate:
+            yield _traffic(machine.name, "network", machine.network_rate, senders, worlds)
         for resource in ("cores", "memory"):
-            if not any(found.trend.fitted for found in measured.get((machine.name, resource), ())):
+            if not any(
+                measurement.trend.fitted for measurement in measured.get((machine.name, resource), ())
+            ):
                 growing = [
                     w for w in pods if not any(m.trend.fitted for m in measured.get((w.name, resource), ()))
                 ]
                 yield from _requests(
-                    machine, resource, pods, {w.name: runs[w.name] for w in growing}, worlds, needs
+                    machine,
+                    resource,
+                    pods,
+                    {w.name: consumers_by_name[w.name] for w in growing},
+                    worlds,
+                    needs,
                 )
-    yield from _uplinks(topology, worlds, runs)
+    yield from _uplinks(topology, worlds, consumers_by_name)
     yield from _tunnels(topology, worlds, sent)
-    for claim in _databases(topology, worlds, runs):
-        if not any(found.part in ("", "data") for found in measured.get((claim.subject, "storage"), ())):
+    for claim in _databases(topology, worlds, consumers_by_name):
+        if not any(
+            measurement.part in ("", "data") for measurement in measured.get((claim.subject, "storage"), ())
+        ):
             yield claim
 
 
@@ -183,13 +191,13 @@ def _disk(
     if any(disk.system or m.part not in ("/", "/var") for m in measured.get((machine.name, "storage"), ())):
         return
     uses = []
-    for load in loads:
-        volumes = (m for m in measured.get((load.name, "storage"), ()) if m.part != SHARED)
+    for consumer in loads:
+        volumes = (m for m in measured.get((consumer.name, "storage"), ()) if m.part != SHARED)
         largest = max(volumes, key=lambda m: m.trend.level, default=None)
-        if use := _use(load.kind, worlds, largest):
-            uses.append((load.name, use))
-    if own := _use(Kind(machine.name, user_rows_only=True), worlds):
-        uses = [(machine.name, own)]
+        if use := _use(consumer.kind, worlds, largest):
+            uses.append((consumer.name, use))
+    if machine_use := _use(Kind(machine.name, user_rows_only=True), worlds):
+        uses = [(machine.name, machine_use)]
     if uses:
         first, *rest = parts = [use for _, use in uses]
         total = _Use(
@@ -199,9 +207,11 @@ def _disk(
             tuple(dict.fromkeys(text for use in parts for text in use.growth_sources)),
             all(use.measured for use in parts),
         )
-        chain = any(load.kind.role for load in loads)
+        has_chain_node = any(consumer.kind.role for consumer in loads)
         effect = (
-            "the chain node stops and must be resynced on a larger disk" if chain else _NODE_FULL["storage"]
+            "the chain node stops and must be resynced on a larger disk"
+            if has_chain_node
+            else _NODE_FULL["storage"]
         )
         yield total.claim(machine.name, "disk space", data_disk(machine), effect, list(dict(uses)))
 
@@ -217,8 +227,8 @@ def _endurance(machine: Machine, disk: Disk, loads: Sequence[Runs], worlds: Worl
         _sum(worlds, loads, "writes"),
         disk.endurance,
         "the disk exceeds its rated write endurance and must be replaced",
-        tuple(w.name for w in loads),
-        "; ".join(worlds.source(w.kind, "writes") for w in loads),
+        tuple(consumer.name for consumer in loads),
+        "; ".join(worlds.source(consumer.kind, "writes") for consumer in loads),
         _sources(worlds, loads, "writes"),
     )
 
@@ -231,39 +241,41 @@ def _requests(
     worlds: Worlds,
     needs: Needs,
 ) -> Iterator[Claim]:
-    """Yield the CPU or memory that a machine's pods request or need, if a table has growth for any of `runs`."""
+    """Yield the CPU or memory that a machine's pods request or need, if any consumer has a growth row."""
     import numpy as np
 
     quantity = f"{resource}-growth"
     limit = float(getattr(machine, resource))
-    grown = [runs[w.name] for w in pods if w.name in runs and worlds.knows(runs[w.name].kind, quantity)]
-    if not grown or not limit or not stated(machine, resource):
+    growing = [runs[w.name] for w in pods if w.name in runs and worlds.knows(runs[w.name].kind, quantity)]
+    if not growing or not limit or not stated(machine, resource):
         return
-    taken = {w.name: needs.of(w, resource) for w in pods}
-    used = needs.system(machine, resource).takes + sum(taken[w.name].takes for w in pods)
-    rates = (worlds.daily(one.kind, quantity, taken[one.name].takes) for one in grown)
-    needed = [text for one in taken.values() if one.least > one.asked for text in one.sources]
-    sources = _sources(worlds, grown, quantity)
-    chain = {
+    requirements = {w.name: needs.of(w, resource) for w in pods}
+    used = needs.system(machine, resource).takes + sum(requirements[w.name].takes for w in pods)
+    rates = (worlds.daily(entry.kind, quantity, requirements[entry.name].takes) for entry in growing)
+    minimum_sources = [
+        text for entry in requirements.values() if entry.least > entry.asked for text in entry.sources
+    ]
+    sources = _sources(worlds, growing, quantity)
+    chain_effects = {
         "cores": "the chain node falls behind",
         "memory": "the chain node is OOM-killed and must catch up",
     }
     is_chain = any(w.role and not w.group for w in pods)
-    effect = chain[resource] if is_chain else "pods move to another node or stay Pending"
+    effect = chain_effects[resource] if is_chain else "pods move to another node or stay Pending"
     daily = sum(rates, start=np.zeros(worlds.count))
-    source = "; ".join(dict.fromkeys([*needed, *sources]))
+    source = "; ".join(dict.fromkeys([*minimum_sources, *sources]))
     yield _Use(np.full(worlds.count, used), daily, source, sources).claim(
-        machine.name, resource, limit, effect, list(taken)
+        machine.name, resource, limit, effect, list(requirements)
     )
 
 
 def _traffic(subject: str, what: str, limit: float, loads: Sequence[Runs], worlds: Worlds) -> Claim:
     import numpy as np
 
-    growing = [w for w in loads if worlds.knows(w.kind, "traffic-growth")]
+    growing = [consumer for consumer in loads if worlds.knows(consumer.kind, "traffic-growth")]
     daily = np.zeros(worlds.count)
-    for w in growing:
-        daily = daily + worlds(w.kind, "traffic") * worlds(w.kind, "traffic-growth")
+    for consumer in growing:
+        daily = daily + worlds(consumer.kind, "traffic") * worlds(consumer.kind, "traffic-growth")
     return Claim(
         subject,
         what,
@@ -271,48 +283,53 @@ def _traffic(subject: str, what: str, limit: float, loads: Sequence[Runs], world
         _sum(worlds, loads, "traffic"),
         daily,
         limit,
-        "the chain nodes fall behind" if any(w.kind.role for w in loads) else "the link is saturated",
-        tuple(dict.fromkeys(w.name for w in loads)),
-        "; ".join(worlds.source(w.kind, "traffic") for w in loads),
-        # What is added in a year is a share of the traffic: both are in the date.
+        "the chain nodes fall behind"
+        if any(consumer.kind.role for consumer in loads)
+        else "the link is saturated",
+        tuple(dict.fromkeys(consumer.name for consumer in loads)),
+        "; ".join(worlds.source(consumer.kind, "traffic") for consumer in loads),
+        # Growth is a fraction of the traffic, so the forecast depends on both rows.
         _sources(worlds, growing, "traffic", "traffic-growth"),
     )
 
 
 def _uplinks(topology: Topology, worlds: Worlds, runs: Mapping[str, Runs]) -> Iterator[Claim]:
-    """A data centre's uplink: the largest link that leaves it carries its chain traffic too."""
+    """Yield each data centre's uplink, assuming that its fastest external link also carries the chain traffic."""
     for site in topology.sites:
         if site.place != "datacentre":
             continue
-        out = [
+        bandwidths = [
             link.bandwidth for link in topology.links if site.name in (link.a, link.b) and link.a != link.b
         ]
-        inside = {m.name for m in topology.machines if m.site == site.name}
-        # One entry for each replica there: each of them follows the chain by itself.
-        loads = [
+        site_machines = {m.name for m in topology.machines if m.site == site.name}
+        # Count every replica at the site, since each one syncs the chain independently.
+        consumers = [
             runs[w.name]
             for w in topology.workloads
             for name in w.machines[: w.replicas]
-            if name in inside and worlds.knows(runs[w.name].kind, "traffic")
+            if name in site_machines and worlds.knows(runs[w.name].kind, "traffic")
         ]
-        widest = max(out, default=0.0)
-        if loads and widest:
-            yield _traffic(site.name, "uplink", widest, loads, worlds)
+        fastest = max(bandwidths, default=0.0)
+        if consumers and fastest:
+            yield _traffic(site.name, "uplink", fastest, consumers, worlds)
 
 
 def _tunnels(topology: Topology, worlds: Worlds, sent: Draws) -> Iterator[Claim]:
-    """The busiest master's WireGuard: it leads every raft group and serves every watch; chain traffic goes outside."""
+    """Yield the WireGuard load of a control-plane node that leads every Raft group and serves every watch.
+
+    Chain traffic bypasses the tunnel.
+    """
     import numpy as np
 
-    masters = topology.control_plane
-    if topology.overlay is None or not masters or not topology.raft_groups:
+    control_plane = topology.control_plane
+    if topology.overlay is None or not control_plane or not topology.raft_groups:
         return
     from meshlab.planning.cost.traffic import led, watched
 
-    groups = [g for g in topology.raft_groups if masters[0].name in g.voters]
+    groups = [g for g in topology.raft_groups if control_plane[0].name in g.voters]
     bits = 8 * sum((led(topology, g, sent) for g in groups), start=watched(topology, sent))
     yield Claim(
-        masters[0].name,
+        control_plane[0].name,
         "WireGuard, one core",
         "bps",
         bits,
@@ -337,7 +354,7 @@ def _databases(topology: Topology, worlds: Worlds, runs: Mapping[str, Runs]) -> 
             use = use._replace(source=f"{use.source}; {quota}")
             yield use.claim(group.name, "database quota", group.quota or ETCD_QUOTA, _NOSPACE)
     for workload in topology.all_workloads:
-        # A chain node's local volume can fill its whole disk, which `_disk` covers.
+        # A chain node's local volume can fill its whole disk, which `_sample_disk_space` covers.
         bounded = workload.group or not workload.role or workload.volume != "local"
         limit = workload.claims[0].size if workload.claims else 0.0
         if bounded and limit and (use := _use(runs[workload.name].kind, worlds)):
@@ -348,11 +365,11 @@ def _databases(topology: Topology, worlds: Worlds, runs: Mapping[str, Runs]) -> 
 def _sum(worlds: Worlds, loads: Sequence[Runs], quantity: str) -> Samples:
     import numpy as np
 
-    known = (worlds(w.kind, quantity) for w in loads if worlds.knows(w.kind, quantity))
-    return sum(known, start=np.zeros(worlds.count))
+    values = (worlds(w.kind, quantity) for w in loads if worlds.knows(w.kind, quantity))
+    return sum(values, start=np.zeros(worlds.count))
 
 
 def _sources(worlds: Worlds, loads: Sequence[Runs], *quantities: str) -> tuple[str, ...]:
-    """Gives the provenances of these quantities of these workloads, each once."""
-    found = (text for w in loads for quantity in quantities for text in worlds.sources(w.kind, quantity))
-    return tuple(dict.fromkeys(found))
+    """Return the distinct sources of these quantities for these workloads."""
+    sources = (text for w in loads for quantity in quantities for text in worlds.sources(w.kind, quantity))
+    return tuple(dict.fromkeys(sources))

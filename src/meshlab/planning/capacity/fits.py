@@ -1,4 +1,4 @@
-"""Whether the workloads fit on their machines as they are: cores, memory, storage, disk writes, pods."""
+"""Check whether workloads fit their machines today: CPU, memory, storage, disk I/O, bandwidth and pod count."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def fits(topology: Topology, day: date | None = None) -> tuple[Fit, ...]:
     >>> {fit.fits for fit in fits(reference()) if fit.resource == "memory"}
     {True}
     """
-    found: list[Fit] = []
+    results: list[Fit] = []
     needs = Needs(topology, day)
     media = disks()
     placement = place_on_ready_nodes(topology)
@@ -68,12 +68,17 @@ def fits(topology: Topology, day: date | None = None) -> tuple[Fit, ...]:
         for m in topology.machines
     }
     for machine in topology.machines:
-        here = loads[machine.name]
-        sized = [_of_machine(machine, here, resource, needs) for resource in ("cores", "memory")]
-        sized += [*_storage(machine, here, needs), *_writes(machine, here, topology, needs, media)]
-        found += [_as_stated(machine, fit) for fit in sized]
-        found += _other_requests(machine, placement)
-    return (*found, *_pending(topology, placement), *_network(topology, loads, needs), *_nodes(topology))
+        local_loads = loads[machine.name]
+        machine_fits = [
+            _of_machine(machine, local_loads, resource, needs) for resource in ("cores", "memory")
+        ]
+        machine_fits += [
+            *_storage(machine, local_loads, needs),
+            *_writes(machine, local_loads, topology, needs, media),
+        ]
+        results += [_as_stated(machine, fit) for fit in machine_fits]
+        results += _other_requests(machine, placement)
+    return (*results, *_pending(topology, placement), *_network(topology, loads, needs), *_nodes(topology))
 
 
 def _other_requests(machine: Machine, placement: Placement) -> Iterator[Fit]:
@@ -96,7 +101,7 @@ def _other_requests(machine: Machine, placement: Placement) -> Iterator[Fit]:
 
 
 def _pending(topology: Topology, placement: Placement) -> Iterator[Fit]:
-    """Report unschedulable pods under their workload's name: what all its pods request, and what the placed ones do."""
+    """Report each workload with unschedulable pods, comparing its total requests with those of its placed pods."""
     scope = scope_of(topology)
     for pending in placement.pending:
         if pending.pinned or scope.reasons(NODES):  # neither proves a shortage
@@ -105,9 +110,14 @@ def _pending(topology: Topology, placement: Placement) -> Iterator[Fit]:
         wanted = len(placement.nodes[workload.name])
         running = placement.running(workload.name)
         for resource in pending.insufficient or ("pods",):
-            each = workload.requests[resource]
+            per_pod = workload.requests[resource]
             yield Fit(
-                workload.name, resource, each * wanted, each * running, False, f"cannot schedule {pending}"
+                workload.name,
+                resource,
+                per_pod * wanted,
+                per_pod * running,
+                False,
+                f"cannot schedule {pending}",
             )
     sizes = [
         f"storage of {w.name}"
@@ -124,7 +134,7 @@ def _pending(topology: Topology, placement: Placement) -> Iterator[Fit]:
 
 
 def _as_stated(machine: Machine, fit: Fit) -> Fit:
-    """The same of a machine whose size an import had to assume: then nobody knows, and nothing is advised."""
+    """Mark a result as uncertain if the machine's size was assumed during import."""
     sizes = {"cores": "cores", "memory": "memory"}
     assumed = sizes.get(fit.resource, "disks")
     if stated(machine, assumed) or not getattr(machine, assumed):
@@ -140,24 +150,23 @@ def _as_stated(machine: Machine, fit: Fit) -> Fit:
 
 
 def data_disk(machine: Machine) -> float:
-    """Gives the bytes of the disk that workloads use."""
     disk = disk_of_data(machine)
     return disk.size if disk else 0.0
 
 
 def disk_of_data(machine: Machine) -> Disk | None:
-    """Gives the disk that workloads use: the largest that is not the system's, else that; None without disks."""
+    """Return the largest non-system disk, falling back to the system disk; None if there are no disks."""
     data = [disk for disk in machine.disks if not disk.system] or list(machine.disks)
     return max(data, key=lambda disk: disk.size, default=None)
 
 
 def need(users: Sequence[str]) -> str:
-    """Gives the beginning of what somebody needs: ``tron needs``, ``ethereum, tron need``."""
+    """Return the start of a sentence: ``tron needs`` or ``ethereum, tron need``."""
     return f"{first_few(users, 6)} {'needs' if len(users) == 1 else 'need'}"
 
 
 def shown(resource: str, value: float) -> str:
-    """Gives an amount of a resource without its name: ``48 GiB``, ``3,000``."""
+    """Format an amount without the resource name: ``48 GiB``, ``3,000``."""
     if resource in ("memory", "storage", "ephemeral-storage") or resource.startswith("hugepages"):
         return size(value)
     if resource in ("network", "uplink"):
@@ -166,37 +175,38 @@ def shown(resource: str, value: float) -> str:
 
 
 def amount(resource: str, value: float) -> str:
-    """Gives an amount with the name of the resource: ``48 GiB of memory``, ``18.5 cores``, ``3,000 IOPS on xvda``."""
-    joint = " " if resource in ("cores", "pods") or resource.startswith("IOPS") else " of "
-    return f"{shown(resource, value)}{joint}{resource.replace(' of ', ' on ')}"
+    """Format an amount with the resource name: ``48 GiB of memory``, ``18.5 cores``, ``3,000 IOPS on xvda``."""
+    separator = " " if resource in ("cores", "pods") or resource.startswith("IOPS") else " of "
+    return f"{shown(resource, value)}{separator}{resource.replace(' of ', ' on ')}"
 
 
 def _of_machine(machine: Machine, loads: Loads, resource: str, needs: Needs) -> Fit:
-    taken = [needs.of(pods, resource, count) for pods, count in loads]
+    requirements = [needs.of(workload, resource, count) for workload, count in loads]
     available = float(getattr(machine, resource))
     if not available:
         return _unknown(machine.name, resource, _HOW_MUCH[resource], resource)
-    silent = [one.name for one in taken if not one.known]
+    unsized = [requirement.name for requirement in requirements if not requirement.known]
     system = needs.system(machine, resource)
     if machine.role == "control-plane":
-        # Talos' recommendation includes room for add-ons such as CoreDNS, but not for Vault or a blockchain.
-        add_ons = sum(one.takes for one in taken if not one.advised)
+        # Talos' recommendation allows for add-ons such as CoreDNS, but not for Vault or a blockchain.
+        add_ons = sum(requirement.takes for requirement in requirements if not requirement.advised)
         system = replace(system, advised=needs.advised(machine, resource) - add_ons)
-    quiet = system if machine.role == "worker" and taken else None
-    total = _judged(machine.name, resource, available, [system, *taken], quiet)
-    least = needs.least(machine, resource)
-    reasons = [total.reason] if total.reason and total.used >= least else []
-    if not reasons and available < least:
+    unlisted = system if machine.role == "worker" and requirements else None
+    total = _judged(machine.name, resource, available, [system, *requirements], unlisted)
+    minimum = needs.least(machine, resource)
+    reasons = [total.reason] if total.reason and total.used >= minimum else []
+    if not reasons and available < minimum:
         reasons.append(
-            f"Talos needs {amount(resource, least)}, {machine.name} has {shown(resource, available)}"
+            f"Talos needs {amount(resource, minimum)}, {machine.name} has {shown(resource, available)}"
         )
     reasons += [
-        f"{one.name} requests {amount(resource, one.asked)} but needs {shown(resource, one.least)}"
-        for one in taken
-        if 0 < one.asked < one.least and not total.reason
+        f"{requirement.name} requests {amount(resource, requirement.asked)} "
+        f"but needs {shown(resource, requirement.least)}"
+        for requirement in requirements
+        if 0 < requirement.asked < requirement.least and not total.reason
     ]
-    unknown = f"{resource} used by {first_few(silent, 6)}; set `{resource}` in the spec" if silent else ""
-    used = max(total.used, least) if available < least else total.used
+    unknown = f"{resource} used by {first_few(unsized, 6)}; set `{resource}` in the spec" if unsized else ""
+    used = max(total.used, minimum) if available < minimum else total.used
     return Fit(
         machine.name, resource, used, available, not reasons, "; ".join(reasons), unknown, total.advice
     )
@@ -205,102 +215,112 @@ def _of_machine(machine: Machine, loads: Loads, resource: str, needs: Needs) -> 
 def _judged(
     where: str, resource: str, available: float, taken: Sequence[Need], quiet: Need | None = None
 ) -> Fit:
-    """Holds the sum of what is taken against what there is; who takes next to nothing (`quiet`) is not named."""
-    used = round(sum(one.takes for one in taken), 6)
-    users = [one.name for one in taken if one.takes and one is not quiet]
-    short = f"{need(users)} {amount(resource, used)}, {where} has {shown(resource, available)}"
-    reason = "" if used <= available else short
-    advised = round(sum(max(one.advised, one.takes) for one in taken), 6)
-    scarce = [one for one in taken if 0 < one.least <= one.asked < one.advised]
-    advice = [
-        f"{one.name} requests {amount(resource, one.asked)}, recommended: {shown(resource, one.advised)}"
-        for one in scarce
+    """Compare total requirements with capacity. `unlisted` is a minor consumer that messages leave out."""
+    used = round(sum(requirement.takes for requirement in taken), 6)
+    users = [requirement.name for requirement in taken if requirement.takes and requirement is not quiet]
+    shortfall = f"{need(users)} {amount(resource, used)}, {where} has {shown(resource, available)}"
+    reason = "" if used <= available else shortfall
+    recommended = round(sum(max(requirement.advised, requirement.takes) for requirement in taken), 6)
+    below_recommended = [
+        requirement
+        for requirement in taken
+        if 0 < requirement.least <= requirement.asked < requirement.advised
     ]
-    if not advice and advised > available:
-        there = shown(resource, available)
-        wanted = amount(resource, advised)
-        advice = [
-            f"{wanted} recommended for {' and '.join(users) if len(users) < 3 else first_few(users)}, {there} available"
-        ]
+    advice = [
+        f"{requirement.name} requests {amount(resource, requirement.asked)}, "
+        f"recommended: {shown(resource, requirement.advised)}"
+        for requirement in below_recommended
+    ]
+    if not advice and recommended > available:
+        available_text = shown(resource, available)
+        recommended_text = amount(resource, recommended)
+        user_names = " and ".join(users) if len(users) < 3 else first_few(users)
+        advice = [f"{recommended_text} recommended for {user_names}, {available_text} available"]
     return Fit(where, resource, used, available, not reason, reason, "", "" if reason else "; ".join(advice))
 
 
 def _storage(machine: Machine, loads: Loads, needs: Needs) -> Iterator[Fit]:
-    data = [needs.storage(pods) for pods, _ in loads]
-    taken = []
-    for (pods, count), one in zip(loads, data, strict=True):
+    volumes = [needs.storage(workload) for workload, _ in loads]
+    requirements = []
+    for (workload, count), requirement in zip(loads, volumes, strict=True):
         unclaimed = (
-            max(one.takes, needs.of(pods, "disk").least) - one.asked if pods.volume == "local" else 0.0
+            max(requirement.takes, needs.of(workload, "disk").least) - requirement.asked
+            if workload.volume == "local"
+            else 0.0
         )
-        taken.append(Need(pods.name, pods.local_storage(count) + count * unclaimed, 0.0, 0.0))
+        requirements.append(Need(workload.name, workload.local_storage(count) + count * unclaimed, 0.0, 0.0))
     disk = disk_of_data(machine)
     system = next((d for d in machine.disks if d.system), None)
-    least = needs.system(machine, "disk")
+    talos_requirement = needs.system(machine, "disk")
     if disk is None:
         yield _unknown(machine.name, "storage", _HOW_MUCH["storage"], "disks")
         return
-    shared = [least] if disk.system or system is None else []
+    shared = [talos_requirement] if disk.system or system is None else []
     # Provisioning puts a profile's volumes on one disk; other volumes can use any data disk.
-    largest = max((c.size for pods, _ in loads for c in pods.claims if c.type == "local"), default=0.0)
-    pooled = 0 < largest <= disk.size and not any(pods.role for pods, _ in loads)
-    available = sum(one.size for one in data_disks(machine)) if pooled else disk.size
-    found = _judged(machine.name, "storage", available, [*shared, *taken])
-    reasons = [found.reason] if found.reason else []
-    if system is not None and system is not disk and system.size < least.least:
-        reasons.append(
-            f"Talos needs {size(least.least)}, {machine.name}'s {system.name} has {size(system.size)}"
-        )
-    given = []
-    silent = []
-    for (pods, _), one in zip(loads, data, strict=True):
-        if 0 < one.asked < one.least:
-            given.append(
-                f"{one.name} requests {size(one.asked)} of storage but already needs {size(one.least)}"
-            )
-        elif 0 < one.asked < one.advised:
-            given.append(
-                f"{one.name} requests {size(one.asked)} of storage, recommended: {size(one.advised)}"
-            )
-        if pods.role and PROFILES[pods.role].disk_advice and len(data_disks(machine)) == 1:
-            given.append(f"recommended for {one.name}: {PROFILES[pods.role].disk_advice}")
-        if pods.role and not one.sources:
-            silent.append(one.name)
-    unknown = f"data size of {', '.join(silent)}; add it to the growth table" if silent else ""
-    advice = "" if reasons else "; ".join(given)
-    yield Fit(
-        machine.name, "storage", found.used, available, not reasons, "; ".join(reasons), unknown, advice
+    largest = max(
+        (c.size for workload, _ in loads for c in workload.claims if c.type == "local"), default=0.0
     )
+    pooled = 0 < largest <= disk.size and not any(workload.role for workload, _ in loads)
+    available = sum(member.size for member in data_disks(machine)) if pooled else disk.size
+    fit = _judged(machine.name, "storage", available, [*shared, *requirements])
+    reasons = [fit.reason] if fit.reason else []
+    if system is not None and system is not disk and system.size < talos_requirement.least:
+        reasons.append(
+            f"Talos needs {size(talos_requirement.least)}, {machine.name}'s {system.name} has {size(system.size)}"
+        )
+    recommendations = []
+    unsized = []
+    for (workload, _), requirement in zip(loads, volumes, strict=True):
+        if 0 < requirement.asked < requirement.least:
+            recommendations.append(
+                f"{requirement.name} requests {size(requirement.asked)} of storage "
+                f"but already needs {size(requirement.least)}"
+            )
+        elif 0 < requirement.asked < requirement.advised:
+            recommendations.append(
+                f"{requirement.name} requests {size(requirement.asked)} of storage, "
+                f"recommended: {size(requirement.advised)}"
+            )
+        if workload.role and PROFILES[workload.role].disk_advice and len(data_disks(machine)) == 1:
+            recommendations.append(
+                f"recommended for {requirement.name}: {PROFILES[workload.role].disk_advice}"
+            )
+        if workload.role and not requirement.sources:
+            unsized.append(requirement.name)
+    unknown = f"data size of {', '.join(unsized)}; add it to the growth table" if unsized else ""
+    advice = "" if reasons else "; ".join(recommendations)
+    yield Fit(machine.name, "storage", fit.used, available, not reasons, "; ".join(reasons), unknown, advice)
 
 
 def _writes(machine: Machine, loads: Loads, topology: Topology, needs: Needs, media: Media) -> Iterator[Fit]:
-    """What is written on each disk against what it does: etcd writes on the system's, workloads on that for data."""
+    """Check IOPS and throughput. etcd writes to the system disk, and workloads to the data disk."""
     system = next((d for d in machine.disks if d.system), None)
     data = disk_of_data(machine)
-    members = any(g.engine == "etcd" and machine.name in g.voters for g in topology.raft_groups)
+    runs_etcd = any(g.engine == "etcd" and machine.name in g.voters for g in topology.raft_groups)
     for disk in dict.fromkeys(d for d in (system, data) if d):
         for resource in ("iops", "throughput"):
-            taken = [needs.etcd(resource)] if members and disk is (system or data) else []
-            taken += [
-                needs.of(pods, resource, count)
-                for pods, count in loads
-                if disk is data and pods.volume == "local"
+            requirements = [needs.etcd(resource)] if runs_etcd and disk is (system or data) else []
+            requirements += [
+                needs.of(workload, resource, count)
+                for workload, count in loads
+                if disk is data and workload.volume == "local"
             ]
-            taken = [one for one in taken if one.takes]
-            if not taken:
+            requirements = [requirement for requirement in requirements if requirement.takes]
+            if not requirements:
                 continue
-            what = f"{'IOPS' if resource == 'iops' else resource} of {disk.name}"
-            does = _does(disk, resource, media)
-            if does:
-                yield _judged(machine.name, what, does, taken)
+            description = f"{'IOPS' if resource == 'iops' else resource} of {disk.name}"
+            capacity = _does(disk, resource, media)
+            if capacity:
+                yield _judged(machine.name, description, capacity, requirements)
             else:
-                yield _unknown(machine.name, what, what, resource)
+                yield _unknown(machine.name, description, description, resource)
 
 
 def _does(disk: Disk, resource: str, media: Media) -> float:
-    """Gives what a disk does at the least: as provisioned, else as its medium comes; 0 where that is not known."""
-    stated = float(getattr(disk, resource))
+    """Return a disk's provisioned performance, else the minimum for its medium, else 0."""
+    provisioned = float(getattr(disk, resource))
     row = media.get((disk.medium, resource))
-    return stated or (row.low * SCALE[row.unit] if row else 0.0)
+    return provisioned or (row.low * SCALE[row.unit] if row else 0.0)
 
 
 def _network(topology: Topology, loads: Mapping[str, Loads], needs: Needs) -> Iterator[Fit]:
@@ -310,27 +330,32 @@ def _network(topology: Topology, loads: Mapping[str, Loads], needs: Needs) -> It
     for site in topology.sites:
         if site.place == "datacentre":
             inside = {site.name, *(zone.name for zone in topology.zones if zone.site == site.name)}
-            uplinks = [x.bandwidth for x in topology.links if (x.a in inside) != (x.b in inside)]
-            here = [load for machine in topology.machines_in(site.name) for load in loads[machine.name]]
-            yield from _bandwidth(site.name, "uplink", max(uplinks, default=0.0), here, needs)
+            uplinks = [link.bandwidth for link in topology.links if (link.a in inside) != (link.b in inside)]
+            local_loads = [
+                load for machine in topology.machines_in(site.name) for load in loads[machine.name]
+            ]
+            yield from _bandwidth(site.name, "uplink", max(uplinks, default=0.0), local_loads, needs)
 
 
 def _bandwidth(where: str, resource: str, available: float, loads: Loads, needs: Needs) -> Iterator[Fit]:
     # ``bandwidth`` is traffic to the internet; ``network`` stays inside the site.
     quantities = ("bandwidth", "network") if resource == "network" else ("bandwidth",)
-    taken = [
-        (pods, one) for pods, count in loads for q in quantities if (one := needs.of(pods, q, count)).known
+    requirements = [
+        (workload, requirement)
+        for workload, count in loads
+        for q in quantities
+        if (requirement := needs.of(workload, q, count)).known
     ]
-    if not available and (taken or any(pods.role in CHAINS for pods, _ in loads)):
-        what, key = (
+    if not available and (requirements or any(workload.role in CHAINS for workload, _ in loads)):
+        description, key = (
             ("network speed", "network-rate")
             if resource == "network"
             else ("uplink bandwidth", "links[].bandwidth")
         )
-        yield _unknown(where, resource, what, key)
-    elif taken:
-        fit = _judged(where, resource, available, [one for _, one in taken])
-        modes = sorted({needs.assumed_mode(pods) for pods, _ in taken} - {""})
+        yield _unknown(where, resource, description, key)
+    elif requirements:
+        fit = _judged(where, resource, available, [requirement for _, requirement in requirements])
+        modes = sorted({needs.assumed_mode(workload) for workload, _ in requirements} - {""})
         if modes and not fit.fits:
             unknown = f"node mode: as a {' or '.join(modes)}, {fit.reason}; set `mode` in the spec"
             fit = replace(fit, fits=True, reason="", unknown=unknown)
@@ -342,16 +367,16 @@ def _unknown(where: str, resource: str, what: str, key: str) -> Fit:
 
 
 def _nodes(topology: Topology) -> tuple[Fit, ...]:
-    """Whether the cluster may have so many nodes: Kubernetes' threshold, and pod networks left in the range."""
+    """Check the node count against the Kubernetes limit and the number of subnets in the pod CIDR."""
     if not topology.machines:
         return ()
-    networks = 2.0 ** max(0, NODE_MASK - ip_network(topology.networks.pods).prefixlen)
+    subnet_count = 2.0 ** max(0, NODE_MASK - ip_network(topology.networks.pods).prefixlen)
     count = float(len(topology.machines))
-    most = min(MOST_NODES, networks)
-    what = (
+    limit = min(MOST_NODES, subnet_count)
+    description = (
         f"the pod CIDR {topology.networks.pods} has subnets for"
-        if networks <= MOST_NODES
+        if subnet_count <= MOST_NODES
         else "Kubernetes allows"
     )
-    reason = "" if count <= most else f"the cluster has {count:g} nodes, but {what} only {most:g}"
-    return (Fit(topology.name, "nodes", count, most, count <= most, reason),)
+    reason = "" if count <= limit else f"the cluster has {count:g} nodes, but {description} only {limit:g}"
+    return (Fit(topology.name, "nodes", count, limit, count <= limit, reason),)

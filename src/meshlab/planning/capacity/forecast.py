@@ -1,4 +1,4 @@
-"""When each limited resource runs out: (limit - used now) / growth a day, in many worlds at once."""
+"""Forecast when each limited resource runs out, as (limit - usage) / daily growth per Monte Carlo sample."""
 
 from __future__ import annotations
 
@@ -26,8 +26,9 @@ class Resource:
     """The forecast for one limited resource of a machine or group.
 
     ``used`` and ``limit`` are in `unit`; ``days_left`` is infinite without growth. ``within_horizon`` is the
-    probability of running out within the horizon, and ``consequence`` the effect. ``source`` and ``growth_source``
-    cite usage and growth; ``rests_on`` rates the growth data (:func:`~meshlab.planning.tables.rests_on`).
+    probability of running out within the horizon, and ``consequence`` the effect. ``source`` and
+    ``growth_source`` cite usage and growth; ``rests_on`` rates the growth data
+    (:func:`~meshlab.planning.tables.classify_sources`).
     """
 
     subject: str
@@ -64,11 +65,13 @@ class Resource:
                 return size(value)
             return f"{value / 1e6:.4g} Mbps" if self.unit == "bps" else f"{value:.4g}"
 
-        of = "" if self.unit == self.resource else "of "
+        preposition = "" if self.unit == self.resource else "of "
 
         low, used, high = (show(value) for value in (self.used.low, self.used.mid, self.used.high))
         used += "" if low == high else f" ({low} to {high})"
-        return f"{need(self.users)} {used} {of}{self.resource}, {self.subject} has {show(self.limit)}"
+        return (
+            f"{need(self.users)} {used} {preposition}{self.resource}, {self.subject} has {show(self.limit)}"
+        )
 
     def to_dict(self) -> dict[str, Any]:
         """Return JSON-compatible data; infinite days become None."""
@@ -85,7 +88,7 @@ class Resource:
 
 @dataclass(frozen=True)
 class Prospect:
-    """One limited resource with the days until it is used up in every world; ask it as often as there are questions."""
+    """Samples of the days until a resource runs out, which can be evaluated for any horizon."""
 
     claim: Claim
     days: NDArray[np.float64]
@@ -93,34 +96,34 @@ class Prospect:
     days_left: Estimate
 
     def within(self, days: float) -> float:
-        """Gives the probability that it is used up within so many days."""
+        """Return the probability that the resource runs out within `days`."""
         import numpy as np
 
         return float(np.mean(self.days <= days))
 
     def quantiles(self, *shares: float) -> tuple[float, ...]:
-        """Gives the days at which the probability reaches these shares; infinite for never."""
+        """Return quantiles of the days left; infinity means never."""
         import numpy as np
 
         # Quantiles of a sample with infinities must not interpolate between a number and infinity.
         return tuple(float(x) for x in np.quantile(self.days, shares, method="lower"))
 
     def resource(self, horizon: float) -> Resource:
-        """Gives the answer for a horizon in seconds."""
-        claim = self.claim
+        """Return the forecast for a horizon in seconds."""
+        consumption = self.claim
         return Resource(
-            claim.subject,
-            claim.resource,
-            claim.unit,
+            consumption.subject,
+            consumption.resource,
+            consumption.unit,
             self.used,
-            claim.limit,
+            consumption.limit,
             self.days_left,
             self.within(horizon / DAY),
-            claim.consequence,
-            claim.users,
-            claim.source,
-            "; ".join(claim.growth_sources),
-            "measured" if claim.measured else rests_on(claim.growth_sources),
+            consumption.consequence,
+            consumption.users,
+            consumption.source,
+            "; ".join(consumption.growth_sources),
+            "measured" if consumption.measured else rests_on(consumption.growth_sources),
         )
 
 
@@ -145,74 +148,78 @@ def forecast(
     day
         Date to which data sizes are projected (default: today).
     """
-    return tuple(one.resource(horizon) for one in each_prospect(topology, samples, seed, day))
+    return tuple(sampled.resource(horizon) for sampled in each_prospect(topology, samples, seed, day))
 
 
 def prospects(
     topology: Topology, *, samples: int = WORLDS, seed: int = 0, day: date | None = None
 ) -> tuple[Prospect, ...]:
-    """Gives every limited resource in all its worlds, for those who ask about more than one horizon."""
+    """Return the samples for every limited resource, for callers that evaluate several horizons."""
     return tuple(each_prospect(topology, samples, seed, day))
 
 
 def each_prospect(topology: Topology, samples: int, seed: int, day: date | None) -> Iterator[Prospect]:
-    """Yield the `prospects` one at a time, so that their samples need not all be in memory."""
+    """Yield the forecasts one at a time, so that their samples need not all be in memory."""
     from meshlab.planning.cost.price_sampling import Draws
 
-    for claim in claims(topology, Worlds(growth(topology), samples, seed, day), Draws(samples, seed)):
-        yield _prospect(claim, f"{samples} samples, seed {seed}")
+    for consumption in claims(topology, Worlds(growth(topology), samples, seed, day), Draws(samples, seed)):
+        yield _prospect(consumption, f"{samples} samples, seed {seed}")
 
 
 def prospects_in(
     topology: Topology, worlds: Worlds, sent: Draws, known: Iterable[Prospect] = ()
 ) -> tuple[Prospect, ...]:
-    """Gives the same in worlds that are drawn already.
+    """Return the forecasts using existing samplers.
 
     Parameters
     ----------
-    sent
-        What the control plane itself sends, in as many worlds of the same seed.
-    known
-        Those of another design in the same worlds: what is alike in both is not computed again.
+    traffic_sampler
+        Samples control-plane traffic, with the same sample count and seed as `sampler`.
+    reusable
+        Forecasts for another design from the same samplers. Those with identical consumption are reused.
     """
     method = f"{worlds.count} samples, seed {worlds.seed}"
-    there = {(one.claim.subject, one.claim.resource): one for one in known}
-    found = []
-    for claim in claims(topology, worlds, sent):
-        one = there.get((claim.subject, claim.resource))
-        found.append(one if one is not None and _alike(one.claim, claim) else _prospect(claim, method))
-    return tuple(found)
+    by_resource = {(cached.claim.subject, cached.claim.resource): cached for cached in known}
+    forecasts = []
+    for consumption in claims(topology, worlds, sent):
+        cached = by_resource.get((consumption.subject, consumption.resource))
+        forecasts.append(
+            cached
+            if cached is not None and _alike(cached.claim, consumption)
+            else _prospect(consumption, method)
+        )
+    return tuple(forecasts)
 
 
 def _alike(one: Claim, other: Claim) -> bool:
     import numpy as np
 
-    words = ("unit", "limit", "consequence", "users", "source", "growth_sources")
+    scalar_fields = ("unit", "limit", "consequence", "users", "source", "growth_sources")
     return (
-        all(getattr(one, name) == getattr(other, name) for name in words)
+        all(getattr(one, name) == getattr(other, name) for name in scalar_fields)
         and np.array_equal(one.used, other.used)
         and np.array_equal(one.daily, other.daily)
     )
 
 
 def first_exhausted(topology: Topology, worlds: Worlds, sent: Draws) -> tuple[NDArray[np.float64], str]:
-    """Gives the days until the first resource is used up, world by world, and which one that mostly is."""
+    """Return the days until any resource runs out in each sample, and the resource that is most often first."""
     import numpy as np
 
-    found = list(claims(topology, worlds, sent))
-    if not found:
+    consumptions = list(claims(topology, worlds, sent))
+    if not consumptions:
         return np.full(worlds.count, np.inf), "nothing"
-    days = np.array([_days(claim) for claim in found])
-    first = np.bincount(days.argmin(axis=0), minlength=len(found)).argmax()
-    return days.min(axis=0), f"{found[first].subject}'s {found[first].resource}"
+    days = np.array([_days(consumption) for consumption in consumptions])
+    first = np.bincount(days.argmin(axis=0), minlength=len(consumptions)).argmax()
+    return days.min(axis=0), f"{consumptions[first].subject}'s {consumptions[first].resource}"
 
 
 def _days(claim: Claim) -> NDArray[np.float64]:
     import numpy as np
 
-    room = np.maximum(claim.limit - claim.used, 0.0)
+    headroom = np.maximum(claim.limit - claim.used, 0.0)
     with np.errstate(divide="ignore", invalid="ignore"):
-        return np.where(claim.daily > 0, room / claim.daily, np.where(room > 0, np.inf, 0.0))
+        return np.where(claim.daily > 0, headroom / claim.daily, np.where(headroom > 0, np.inf, 0.0))
 
 
 def _prospect(claim: Claim, method: str) -> Prospect:

@@ -1,4 +1,4 @@
-"""What a workload takes of a machine: what the spec asks for, and what its client needs, whichever is more."""
+"""Resource requirements of workloads: the larger of the spec's request and the client's minimum."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ ETCD = Kind("etcd")
 
 @dataclass(frozen=True)
 class Need:
-    """How much one workload takes of one resource: in cores, bytes, operations or bytes a second.
+    """One workload's requirement for one resource, in cores, bytes, IOPS or a data rate.
 
-    ``asked`` is the spec's wish, ``least`` what it needs to work, ``advised`` what it should have; 0 where nothing is
-    said. ``known`` is whether anything is.
+    ``asked`` is the request in the spec, ``least`` the minimum and ``advised`` the recommended amount. Each is
+    0 if unspecified.
     """
 
     name: str
@@ -38,12 +38,9 @@ class Need:
 
 
 class Needs:
-    """What everything in a design takes on one day: the tables are read once, and each workload's client.
+    """Computes the resource requirements of a topology, reading the tables and identifying clients only once.
 
-    Parameters
-    ----------
-    day
-        The day of the answer, to which sizes have grown since they were read; today where none is given.
+    Data sizes are projected to `day` (default: today).
     """
 
     def __init__(self, topology: Topology, day: date | None = None) -> None:
@@ -58,9 +55,15 @@ class Needs:
         self._rows: dict[tuple[Kind, str], list[Row]] = {}
 
     def of(self, pods: Workload, resource: str, count: int = 1) -> Need:
-        """Return what `count` pods take of a quantity in the requirements table, such as ``cores`` or ``iops``."""
-        one = self._need(pods.name, float(getattr(pods, resource, 0.0)), self._kinds[pods.name], resource)
-        return Need(one.name, one.asked * count, one.least * count, one.advised * count, one.sources)
+        """Return the requirement of `count` pods for a resource such as ``cores`` or ``iops``."""
+        per_pod = self._need(pods.name, float(getattr(pods, resource, 0.0)), self._kinds[pods.name], resource)
+        return Need(
+            per_pod.name,
+            per_pod.asked * count,
+            per_pod.least * count,
+            per_pod.advised * count,
+            per_pod.sources,
+        )
 
     def assumed_mode(self, pods: Workload) -> str:
         """Return the mode that a blockchain node is sized for if the spec gives none, or an empty string."""
@@ -71,11 +74,11 @@ class Needs:
         disk = self.of(pods, "disk")
         if measured := self._measured.get(pods.name):
             return Need(pods.name, pods.storage, measured.trend.level, disk.advised, (measured.source,))
-        kind = self._kinds[pods.name]
-        rates = {key.workload: row for key, row in kind.rows(self._growth, "growth")}
+        selector = self._kinds[pods.name]
+        rates = {key.workload: row for key, row in selector.rows(self._growth, "growth")}
         size = 0.0
         sources = []
-        for key, row in kind.rows(self._growth, "size"):
+        for key, row in selector.rows(self._growth, "size"):
             level = row.mid * SCALE[row.unit]
             rate = rates.get(key.workload)
             daily = rate.mid * SCALE[rate.unit] * (level if rate.unit == "/y" else 1.0) if rate else 0.0
@@ -84,32 +87,32 @@ class Needs:
         return Need(pods.name, pods.storage, size, disk.advised, tuple(sources))
 
     def etcd(self, resource: str) -> Need:
-        """Gives what a member of etcd needs of its disk."""
+        """Return the disk performance that an etcd member needs."""
         return self._need("etcd", 0.0, ETCD, resource)
 
     def system(self, machine: Machine, resource: str) -> Need:
-        """Return what Talos takes of ``cores``, ``memory`` or ``disk``: its reservations and system pods.
+        """Return Talos' share of ``cores``, ``memory`` or ``disk``: its reservations and system pods.
 
-        The vendor's minimum for CPU and memory applies to the machine as a whole; see `least`.
+        The vendor's minimum for CPU and memory applies to the machine as a whole; see `get_talos_minimum`.
         """
         vendor = self._need("Talos", 0.0, Kind(f"talos/{machine.role}"), resource)
         if resource not in ("cores", "memory"):
             return vendor
-        taken = reserved(machine, resource) + self._system_pods[machine.name][resource]
-        return Need("Talos", 0.0, taken, 0.0, vendor.sources)
+        overhead = reserved(machine, resource) + self._system_pods[machine.name][resource]
+        return Need("Talos", 0.0, overhead, 0.0, vendor.sources)
 
     def advised(self, machine: Machine, resource: str) -> float:
         """Return the size that Talos recommends for a machine of this role."""
         return self._need("Talos", 0.0, Kind(f"talos/{machine.role}"), resource).advised
 
     def least(self, machine: Machine, resource: str) -> float:
-        """Gives the vendor's minimum for a machine of this role."""
+        """Return the minimum size that Talos requires for a machine of this role."""
         return self._need("Talos", 0.0, Kind(f"talos/{machine.role}"), resource).least
 
     def _need(self, name: str, asked: float, kind: Kind, resource: str) -> Need:
         if (kind, resource) not in self._rows:
             self._rows[kind, resource] = [row for _, row in kind.rows(self._table, resource)]
         rows = self._rows[kind, resource]
-        least = sum(row.low * SCALE[row.unit] for row in rows)
-        advised = sum(max(row.low, row.high) * SCALE[row.unit] for row in rows)
-        return Need(name, asked, least, advised, tuple(row.source for row in rows))
+        minimum = sum(row.low * SCALE[row.unit] for row in rows)
+        recommended = sum(max(row.low, row.high) * SCALE[row.unit] for row in rows)
+        return Need(name, asked, minimum, recommended, tuple(row.source for row in rows))

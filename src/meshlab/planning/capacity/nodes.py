@@ -1,4 +1,4 @@
-"""What each workload runs and needs at the least: client, version and mode, cores, memory, and its size today."""
+"""Summarise each workload's client software and its CPU, memory and storage requirements."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from meshlab.planning.clients import kind_of
 
 @dataclass(frozen=True)
 class Node:
-    """One workload: what it runs, in words, and what it takes of cores, memory and storage."""
+    """One workload's requirements. `runs` describes its client, version and mode."""
 
     workload: str
     runs: str
@@ -23,11 +23,11 @@ class Node:
 
     @property
     def sources(self) -> tuple[str, ...]:
-        """Where the needs are read, with the day of each figure."""
+        """The dated sources of the requirements."""
         return tuple(dict.fromkeys([*self.cores.sources, *self.memory.sources, *self.storage.sources]))
 
     def to_dict(self) -> dict[str, Any]:
-        """Gives it as plain data: cores, and bytes."""
+        """Return JSON-compatible data, in cores and bytes."""
         return {
             "workload": self.workload,
             "runs": self.runs,
@@ -40,12 +40,12 @@ class Node:
 
 
 def nodes(topology: Topology, day: date | None = None) -> tuple[Node, ...]:
-    """Gives every workload with what it needs on that day, by default today."""
-    found = []
+    """Return the requirements of every workload on `day` (default: today)."""
+    sizes = []
     needs = Needs(topology, day)
     for workload in topology.workloads:
-        runs = " + ".join(program.told() for program in kind_of(workload, topology).programs)
+        software = " + ".join(program.told() for program in kind_of(workload, topology).programs)
         cores, memory = (needs.of(workload, resource) for resource in ("cores", "memory"))
-        stored = needs.storage(workload)
-        found.append(Node(workload.name, runs or workload.role, cores, memory, stored))
-    return tuple(found)
+        storage = needs.storage(workload)
+        sizes.append(Node(workload.name, software or workload.role, cores, memory, storage))
+    return tuple(sizes)

@@ -82,10 +82,12 @@ class Headroom:
 
     def to_dict(self) -> dict[str, Any]:
         """Return JSON data, with ISO dates and None for infinite days."""
-        data = {
-            key: str(value) if isinstance(value, Date) else list(value) if isinstance(value, tuple) else value
-            for key, value in vars(self).items()
-        }
+        data = dict(vars(self))
+        for key, value in vars(self).items():
+            if isinstance(value, Date):
+                data[key] = str(value)
+            elif isinstance(value, tuple):
+                data[key] = list(value)
         return data | {
             "days": self.days if self.date else None,
             "nodes": self.nodes and self.nodes.to_dict(),
@@ -94,7 +96,10 @@ class Headroom:
 
 
 def demands(topology: Topology, day: Date, quantile: float = 0.5) -> Iterator[Demand]:
-    """Yield what grows. Precedence: a workload's measurements, the user's rows, node measurements, bundled rows."""
+    """Yield each demand that has growth data.
+
+    Precedence: the workload's measurements, the user's rows, node measurements, bundled rows.
+    """
     import numpy as np
 
     from meshlab.model.scheduling import place
@@ -103,28 +108,28 @@ def demands(topology: Topology, day: Date, quantile: float = 0.5) -> Iterator[De
     needs = Needs(topology, day)
     z = score(quantile)
     measured = {(m.subject, m.resource): m for m in topology.inputs.measurements if m.trend.fitted}
-    overall = {}
+    node_growth_rates = {}
     for resource in ("cores", "memory"):
         machines = topology.machines if topology.settings.allow_scheduling else topology.workers
         trends = [measured[m.name, resource].trend for m in machines if (m.name, resource) in measured]
         total = sum(trend.level for trend in trends)
         if total and not any((w.name, resource) in measured for w in topology.all_workloads):
-            overall[resource] = sum(line_at(trend, day, z)[1] for trend in trends) / total
+            node_growth_rates[resource] = sum(line_at(trend, day, z)[1] for trend in trends) / total
     for workload in topology.all_workloads:
         name = workload.name
-        kind = kind_of(workload, topology)
+        selector = kind_of(workload, topology)
         scalable = workload.controller in ("deployment", "statefulset") and not workload.role
         for resource in ("cores", "memory", *(("replicas",) if scalable else ())):
-            rows = [row for _, row in kind.rows(table, f"{resource}-growth")]
+            rows = [row for _, row in selector.rows(table, f"{resource}-growth")]
             stated = any(row.origin for row in rows)
             level = workload.replicas if resource == "replicas" else needs.of(workload, resource).takes
-            if found := measured.get((name, resource)):
+            if measurement := measured.get((name, resource)):
                 per_node = workload.controller == "daemonset"
                 pods = max(len(place(topology).nodes[name] if per_node else workload.bound), 1)
-                used, daily = line_at(found.trend, day, z)
+                used, daily = line_at(measurement.trend, day, z)
                 yield Demand(name, resource, used / pods, daily / pods, "measured")
-            elif level and resource in overall and not stated:
-                yield Demand(name, resource, level, level * overall[resource], "measured on nodes")
+            elif level and resource in node_growth_rates and not stated:
+                yield Demand(name, resource, level, level * node_growth_rates[resource], "measured on nodes")
             elif rows and (level or rows[0].unit != RELATIVE):
                 daily = sum(
                     float(triangle(np.array(quantile), row.low, row.mid, row.high))
@@ -164,8 +169,8 @@ def _grown(topology: Topology, found: Sequence[Demand], days: float) -> Topology
             continue
         fields: dict[str, Any] = {resource: value}
         if resource == "replicas":
-            more = min(math.floor(value + 1e-9) - workload.replicas, slots)
-            fields = {"replicas": workload.replicas + more, "unscheduled": workload.unscheduled + more}
+            added = min(math.floor(value + 1e-9) - workload.replicas, slots)
+            fields = {"replicas": workload.replicas + added, "unscheduled": workload.unscheduled + added}
         changed[name] = replace(workload, **fields)
     return (
         replace(topology, components=tuple(changed.get(c.name, c) for c in topology)) if changed else topology
@@ -183,54 +188,54 @@ def n_plus_one_date(
 ) -> Headroom:
     """Find the first day within `horizon` seconds on which a single loss leaves pods Pending for lack of capacity.
 
-    The day is found by bisection over `projected` topologies, which assumes that more demand never fits better.
+    The day is found by bisection over `project_topology`, which assumes that more demand never fits better.
     """
     from meshlab.model.scheduling.redundancy import first_few, n_plus_one
 
     day = day or today()
     scope = scope_of(topology)
     median = tuple(demands(topology, day))
-    now = n_plus_one(_grown(topology, median, 0), domains)
-    kinds = " or ".join(dict.fromkeys(loss.domain for loss in now))
-    holds = f"N+1 capacity for the loss of any one {kinds} holds"
+    current_losses = n_plus_one(_grown(topology, median, 0), domains)
+    kinds = " or ".join(dict.fromkeys(loss.domain for loss in current_losses))
+    success_text = f"N+1 capacity for the loss of any one {kinds} holds"
     requesting = [w.name for w in topology.all_workloads if w.cores or w.memory]
-    unknown = tuple(dict.fromkeys(text for loss in now for text in loss.unknown))
-    failed = [loss for loss in now if loss.has_capacity is False]
+    unknown = tuple(dict.fromkeys(text for loss in current_losses for text in loss.unknown))
+    failed = [loss for loss in current_losses if loss.has_capacity is False]
     if failed:
-        domain, pending, why = _cause(_grown(topology, median, 0), domains)
-        raised = any(
+        domain, pending, reason = _cause(_grown(topology, median, 0), domains)
+        exceeds_requests = any(
             d.basis == "measured" and d.level > getattr(topology[d.workload], d.resource) for d in median
         )
-        summary = f"No N+1 capacity today{' at measured use' if raised else ''}: {why}"
-        found = Headroom("lost", summary, day, day, day, 0.0, domain, pending)
+        summary = f"No N+1 capacity today{' at measured use' if exceeds_requests else ''}: {reason}"
+        headroom = Headroom("lost", summary, day, day, day, 0.0, domain, pending)
         if all(loss.domain != "node" for loss in failed):
-            found = replace(
-                found,
+            headroom = replace(
+                headroom,
                 nodes=n_plus_one_date(
                     topology, horizon=horizon, day=day, growth=growth, domains=("node",), progress=progress
                 ),
             )
     elif scope.missing:
-        found = Headroom("unknown", f"N+1 capacity is unknown: {scope.missing[0]}")
+        headroom = Headroom("unknown", f"N+1 capacity is unknown: {scope.missing[0]}")
     elif unknown or not (requesting or median):
         missing = first_few(unknown) or "workloads with CPU or memory requests"
-        found = Headroom("unknown", f"N+1 capacity is unknown: the spec lacks {missing}")
+        headroom = Headroom("unknown", f"N+1 capacity is unknown: the spec lacks {missing}")
     elif not median:
-        found = Headroom(
-            "no-growth-data", f"{holds} today; there is no CPU or memory growth data to date its end"
+        headroom = Headroom(
+            "no-growth-data", f"{success_text} today; there is no CPU or memory growth data to date its end"
         )
     else:
-        last = min(int(horizon / 86_400), MAX_DAYS, (Date.max - day).days)
-        steps = Steps(3 * (last.bit_length() + 1), progress)  # at most three bisections
-        found = _search(topology, day, last, growth, domains, holds, steps)
+        last_day = min(int(horizon / 86_400), MAX_DAYS, (Date.max - day).days)
+        steps = Steps(3 * (last_day.bit_length() + 1), progress)  # at most three bisections
+        headroom = _search(topology, day, last_day, growth, domains, success_text, steps)
         steps.end()
-    proven = [loss for loss in now if loss.all_nodes_known]
+    proven = [loss for loss in current_losses if loss.all_nodes_known]
     quorum_lost = tuple(loss.name for loss in proven if not loss.quorum)
     unavailable = tuple(
         sorted({name for loss in proven if loss.has_capacity is not False for name in loss.unavailable})
     )
     sentences = [f"etcd does not survive the loss of {first_few(quorum_lost)}"] if quorum_lost else []
-    sentences.append(found.summary)
+    sentences.append(headroom.summary)
     if unavailable:
         sentences.append(f"Regardless of capacity, a single loss takes down {first_few(unavailable)}")
     autoscaling = "" if failed else autoscaling_warning(_grown(topology, median, 0), domains)
@@ -239,7 +244,7 @@ def n_plus_one_date(
     sentences += [note.removesuffix(".") for note in scope.not_ready_notes()]
     growing = {demand.workload for demand in median}
     return replace(
-        found,
+        headroom,
         summary=". ".join(sentences),
         coverage=scope,
         autoscaling=autoscaling,
@@ -255,22 +260,22 @@ def _search(
 ) -> Headroom:
     search = cache(partial(_first_failure, topology, last=last, growth=growth, domains=domains, steps=steps))
 
-    def first(quantile: float) -> Date | None:
+    def find_failure_date(quantile: float) -> Date | None:
         days = search(tuple(demands(topology, day, quantile)))
         return day + timedelta(days) if days <= last else None
 
     end = day + timedelta(last)
-    earliest = first(0.95)
-    date = first(0.5) if earliest else None
+    earliest = find_failure_date(0.95)
+    date = find_failure_date(0.5) if earliest else None
     if date is None:
         risk = f" (until {earliest} if growth is at the top of its range)" if earliest else ""
         return Headroom("holds", f"{holds} through {end}{risk}", earliest=earliest)
-    latest = first(0.05)
+    latest = find_failure_date(0.05)
     earliest = min(earliest or date, date)
     latest = latest and max(latest, date)
-    domain, pending, why = _cause(projected(topology, date, day=day, growth=growth), domains)
+    domain, pending, reason = _cause(projected(topology, date, day=day, growth=growth), domains)
     spread = "" if earliest == latest else f" ({earliest} to {latest or f'after {end}'})"
-    summary = f"N+1 capacity ends on {date}{spread}: {why}"
+    summary = f"N+1 capacity ends on {date}{spread}: {reason}"
     return Headroom("ends", summary, date, earliest, latest, float((date - day).days), domain, pending)
 
 
@@ -303,10 +308,18 @@ def _cause(topology: Topology, domains: Sequence[str]) -> tuple[str, tuple[str, 
     from meshlab.model.scheduling.redundancy import first_few, losses
 
     loss = next(loss for loss in losses(topology, domains) if loss.has_capacity is False)
-    short = [one for one in loss.pending if one.insufficient or one.workload in loss.unavailable]
-    already = [one for one in place_on_ready_nodes(topology, reschedule=True).pending if one in short]
-    names = tuple(dict.fromkeys(one.workload for one in already or short))
-    lacking = " and ".join(dict.fromkeys(r for one in already or short for r in one.insufficient))
-    when = without_a_loss(topology) if already else f"if {loss.domain} {loss.name} is lost"
-    why = f"insufficient {lacking}" if lacking else "no eligible node"
-    return "" if already else loss.name, names, f"pods of {first_few(names)} stay Pending {when} ({why})"
+    unschedulable = [pods for pods in loss.pending if pods.insufficient or pods.workload in loss.unavailable]
+    already_pending = [
+        pods for pods in place_on_ready_nodes(topology, reschedule=True).pending if pods in unschedulable
+    ]
+    names = tuple(dict.fromkeys(pods.workload for pods in already_pending or unschedulable))
+    lacking = " and ".join(
+        dict.fromkeys(resource for pods in already_pending or unschedulable for resource in pods.insufficient)
+    )
+    condition = without_a_loss(topology) if already_pending else f"if {loss.domain} {loss.name} is lost"
+    reason = f"insufficient {lacking}" if lacking else "no eligible node"
+    return (
+        "" if already_pending else loss.name,
+        names,
+        f"pods of {first_few(names)} stay Pending {condition} ({reason})",
+    )

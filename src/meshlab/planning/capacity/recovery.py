@@ -1,4 +1,4 @@
-"""How long a chain node needs after an outage, and after a lost disk; and a voter after a lost disk."""
+"""Estimate catch-up times for chain nodes after an outage or disk loss, and for Raft voters after disk loss."""
 
 from __future__ import annotations
 
@@ -50,62 +50,63 @@ def recoveries(
     """
     import numpy as np
 
-    known = parameters or Parameters.for_topology(topology)
+    resolved = parameters or Parameters.for_topology(topology)
     method = f"{samples} samples, seed {seed}"
-    found = []
+    results = []
     for position, workload in enumerate(topology.workloads):
         if workload.group:
             continue
-        kind = workload.role
+        role = workload.role
         rng = np.random.Generator(np.random.Philox(key=[seed, 1000 + position]))
-        rate = np.asarray(known.distribution(f"{kind}.catch-up").sample(rng, samples))
-        resync = np.asarray(known.distribution(f"{kind}.resync").sample(rng, samples))
-        swap = np.asarray(known.distribution("disk.replace").sample(rng, samples))
-        chain = 1 / known.value(f"{kind}.block-time")
-        gain = rate - chain
+        replay_rate = np.asarray(resolved.distribution(f"{role}.catch-up").sample(rng, samples))
+        resync_s = np.asarray(resolved.distribution(f"{role}.resync").sample(rng, samples))
+        disk_swap_s = np.asarray(resolved.distribution("disk.replace").sample(rng, samples))
+        block_rate = 1 / resolved.value(f"{role}.block-time")
+        net_rate = replay_rate - block_rate
         for outage in outages:
             with np.errstate(divide="ignore"):
-                replayed = np.where(gain > 0, outage * chain / np.maximum(gain, 1e-12), np.inf)
-            best = np.minimum(replayed, resync)
-            way = "replay" if np.mean(replayed <= resync) >= 0.5 else "snapshot"
-            found.append(
+                replay_s = np.where(net_rate > 0, outage * block_rate / np.maximum(net_rate, 1e-12), np.inf)
+            fastest_s = np.minimum(replay_s, resync_s)
+            strategy = "replay" if np.mean(replay_s <= resync_s) >= 0.5 else "snapshot"
+            results.append(
                 Recovery(
                     workload.name,
                     f"an outage of {outage / HOUR:g} h",
-                    Estimate.of(best, method=method),
-                    way,
-                    float(np.mean(gain <= 0)),
-                    known[f"{kind}.catch-up"].source,
+                    Estimate.of(fastest_s, method=method),
+                    strategy,
+                    float(np.mean(net_rate <= 0)),
+                    resolved[f"{role}.catch-up"].source,
                 )
             )
-        found.append(
+        results.append(
             Recovery(
                 workload.name,
                 "a lost disk",
-                Estimate.of(swap + resync, method=method),
+                Estimate.of(disk_swap_s + resync_s, method=method),
                 "snapshot",
                 0.0,
-                f"{known['disk.replace'].source}; {known[f'{kind}.resync'].source}",
+                f"{resolved['disk.replace'].source}; {resolved[f'{role}.resync'].source}",
             )
         )
-    return (*found, *_voters(topology, known, samples, seed))
+    return (*results, *_voters(topology, resolved, samples, seed))
 
 
 def _voters(topology: Topology, known: Parameters, samples: int, seed: int) -> Iterator[Recovery]:
-    """A voter whose disk is lost: its machine boots anew, and the leader sends it the whole database.
+    """Yield each group's time to recover a voter's lost disk: a reboot plus a full database copy from the leader.
 
-    Over the slower of the machine's interface, the link, and one core of WireGuard; the group serves meanwhile.
+    The copy runs at the lowest rate of the machine's interface, the link and single-core WireGuard. The group
+    stays available throughout.
     """
     import numpy as np
 
-    worlds = Worlds(growth(topology), samples, seed)
+    sampler = Worlds(growth(topology), samples, seed)
     for group in topology.raft_groups:
-        kinds = (
+        selectors = (
             [ETCD]
             if group.engine == "etcd"
             else [kind_of(w, topology) for w in topology.workloads if w.group == group.name]
         )
-        sized = [kind for kind in kinds if worlds.knows(kind, "size")]
+        sized = [selector for selector in selectors if sampler.knows(selector, "size")]
         if len(group.voters) < 2 or not sized:
             continue
         leader = group.voters[0]
@@ -113,13 +114,15 @@ def _voters(topology: Topology, known: Parameters, samples: int, seed: int) -> I
         link = topology.link_between(leader, voter.name)
         rates = [voter.network_rate, link.bandwidth if link else 0.0, WIREGUARD_RATE]
         rng = np.random.default_rng([seed, *f"{group.name}/disk".encode()])
-        boot = np.asarray(known.distribution(f"machine.{voter.name}.boot").sample(rng, samples))
-        copied = 8 * (group.database_size or worlds(sized[0], "size")) / min(rate for rate in rates if rate)
+        boot_s = np.asarray(known.distribution(f"machine.{voter.name}.boot").sample(rng, samples))
+        transfer_s = (
+            8 * (group.database_size or sampler(sized[0], "size")) / min(rate for rate in rates if rate)
+        )
         yield Recovery(
             group.name,
             "a lost disk of one voter",
-            Estimate.of(boot + copied, method=f"{samples} samples, seed {seed}"),
+            Estimate.of(boot_s + transfer_s, method=f"{samples} samples, seed {seed}"),
             "the leader's copy",
             0.0,
-            f"{known[f'machine.{voter.name}.boot'].source}; {worlds.source(sized[0], 'size')}",
+            f"{known[f'machine.{voter.name}.boot'].source}; {sampler.source(sized[0], 'size')}",
         )

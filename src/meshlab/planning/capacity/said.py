@@ -1,4 +1,4 @@
-"""Whether everything fits, in sentences: what does not, what nobody knows, what has less than is advised."""
+"""Summarise capacity checks as sentences about shortfalls, unknown inputs and recommendations."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from meshlab.planning.capacity.fits import Fit
 from meshlab.planning.capacity.forecast import Resource
 
 _SAME = {"disk space": "storage"}
-"""What a forecast calls otherwise than the machines' own table."""
+"""Maps resource names in forecasts to those in fit checks, where they differ."""
 
 
 @dataclass(frozen=True)
 class Room:
-    """What is short, what is unknown, and what is scarce, a sentence each."""
+    """Sentences on shortfalls (`short`), `unknown` inputs and sizes below the recommendation (`scarce`)."""
 
     short: tuple[str, ...]
     unknown: tuple[str, ...]
@@ -22,36 +22,38 @@ class Room:
 
     @property
     def verdict(self) -> str:
-        """Everything fits only where everything was held against something."""
+        """The overall result. It is "everything fits" only if no input is unknown."""
         if self.short:
             return f"does not fit: {'; '.join(self.short)}"
         return "no shortfall found, but some sizing inputs are unknown" if self.unknown else "everything fits"
 
 
 def lacking(fits: Iterable[Fit], resources: Iterable[Resource]) -> tuple[Fit | Resource, ...]:
-    """Gives what does not fit; what a forecast says again of a machine is left out."""
-    short: dict[tuple[str, str], Fit | Resource] = {
+    """Return the checks and forecasts that do not fit, omitting forecasts that repeat a check."""
+    shortfalls: dict[tuple[str, str], Fit | Resource] = {
         (fit.machine, fit.resource): fit for fit in fits if not fit.fits
     }
-    for one in resources:
-        if not one.fits:
-            short.setdefault((one.subject, _SAME.get(one.resource, one.resource)), one)
-    return tuple(short.values())
+    for forecast in resources:
+        if not forecast.fits:
+            shortfalls.setdefault(
+                (forecast.subject, _SAME.get(forecast.resource, forecast.resource)), forecast
+            )
+    return tuple(shortfalls.values())
 
 
 def room(fits: Iterable[Fit], resources: Iterable[Resource]) -> Room:
-    """Gives what both say of a design; what they say alike is said once."""
-    found = tuple(fits)
-    short = [one.reason for one in lacking(found, resources)]
+    """Combine fit checks and forecasts into a summary without duplicates."""
+    checks = tuple(fits)
+    reasons = [shortfall.reason for shortfall in lacking(checks, resources)]
     return Room(
-        tuple(dict.fromkeys(short)),
-        _together((fit.unknown, fit.machine) for fit in found),
-        _together((fit.advice, fit.machine) for fit in found),
+        tuple(dict.fromkeys(reasons)),
+        _together((fit.unknown, fit.machine) for fit in checks),
+        _together((fit.advice, fit.machine) for fit in checks),
     )
 
 
 def _together(said: Iterable[tuple[str, str]]) -> tuple[str, ...]:
-    """Gives each sentence once, after the machines that it is said of."""
+    """Return each distinct message, prefixed with the machines it applies to."""
     machines: dict[str, list[str]] = {}
     for text, machine in said:
         if text:
@@ -60,5 +62,5 @@ def _together(said: Iterable[tuple[str, str]]) -> tuple[str, ...]:
 
 
 def _listed(names: list[str], most: int = 5) -> str:
-    more = f" and {len(names) - most} more" if len(names) > most else ""
-    return ", ".join(names[:most]) + more
+    suffix = f" and {len(names) - most} more" if len(names) > most else ""
+    return ", ".join(names[:most]) + suffix

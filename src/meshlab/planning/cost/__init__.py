@@ -1,4 +1,4 @@
-"""What it costs."""
+"""Monthly cost estimates for cloud and on-premises clusters. Start with `bill.monthly_cost`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What AWS takes: instances, volumes, addresses, gateways, and the bytes that cross a border."""
+"""AWS costs: instances, volumes, addresses, gateways and data transfer."""
 
 from __future__ import annotations
 
@@ -29,63 +29,65 @@ if TYPE_CHECKING:
 
 
 def aws_lines(topology: Topology, draws: Draws) -> Iterator[Line]:
-    """Gives the lines of the machines on AWS, and of what they send."""
+    """Yield the bill lines for machines on AWS and their traffic."""
     machines = [m for m in topology.machines if paid_at(m, topology) == "aws"]
-    listed = list_priced(topology, "aws", draws)
-    yield from _instances(listed, topology, draws)
-    yield from _volumes([m for m in listed if stated(m, "disks")], topology, draws)
-    yield from _unknown_volumes(listed, draws)
-    public = sum(m.public_address for m in machines)
-    if public:
-        yield hourly("public IPv4 addresses", "public-ipv4", public, draws)
-    hidden = {(m.zone, region_of(m, topology)) for m in machines if not m.public_address}
-    for region, count in sorted(Counter(region for _, region in hidden).items()):
+    at_list_price = list_priced(topology, "aws", draws)
+    yield from _instances(at_list_price, topology, draws)
+    yield from _volumes([m for m in at_list_price if stated(m, "disks")], topology, draws)
+    yield from _unknown_volumes(at_list_price, draws)
+    public_count = sum(m.public_address for m in machines)
+    if public_count:
+        yield hourly("public IPv4 addresses", "public-ipv4", public_count, draws)
+    private_zones = {(m.zone, region_of(m, topology)) for m in machines if not m.public_address}
+    for region, count in sorted(Counter(region for _, region in private_zones).items()):
         yield hourly("NAT gateways, one for each zone", "nat-gateway", count, draws, region)
-    balancers = sum(one.technology == "aws-nlb" for one in topology.of(LoadBalancer))
+    balancers = sum(balancer.technology == "aws-nlb" for balancer in topology.of(LoadBalancer))
     if count := balancers or int(".elb." in topology.networks.endpoint):
         yield hourly("network load balancer", "nlb", count, draws, topology.aws_region)
         yield hourly(
             "network load balancer, capacity units", "nlb-capacity", count, draws, topology.aws_region
         )
-    moved = flows(topology, draws)
-    for flow in moved:
+    traffic_flows = flows(topology, draws)
+    for flow in traffic_flows:
         yield _moved(flow, draws)
-    if hidden:
-        yield _translated(machines, moved, draws)
+    if private_zones:
+        yield _translated(machines, traffic_flows, draws)
 
 
 def _instances(machines: Sequence[Machine], topology: Topology, draws: Draws) -> Iterator[Line]:
     counts = Counter(
         (m.instance_type if stated(m, "instance-type") else "", region_of(m, topology)) for m in machines
     )
-    several = len({region for _, region in counts}) > 1
-    for (kind, region), count in sorted(counts.items()):
-        where = f", {region}" if several else ""
-        if not kind:
-            how = "set the machines' `instance-type` in the spec"
-            yield unpriced(f"EC2 instances without a type{where}", count, "piece", how, draws)
-        elif draws.priced(kind, region):
-            yield hourly(f"EC2 {kind}{where}", kind, count, draws, region)
+    is_multi_region = len({region for _, region in counts}) > 1
+    for (instance_type, region), count in sorted(counts.items()):
+        suffix = f", {region}" if is_multi_region else ""
+        if not instance_type:
+            hint = "set the machines' `instance-type` in the spec"
+            yield unpriced(f"EC2 instances without a type{suffix}", count, "piece", hint, draws)
+        elif draws.priced(instance_type, region):
+            yield hourly(f"EC2 {instance_type}{suffix}", instance_type, count, draws, region)
         else:
-            yield unpriced(f"EC2 {kind}{where}", count, "piece", f"add {kind} to {TABLE}", draws)
+            yield unpriced(
+                f"EC2 {instance_type}{suffix}", count, "piece", f"add {instance_type} to {TABLE}", draws
+            )
 
 
 def _volumes(machines: Sequence[Machine], topology: Topology, draws: Draws) -> Iterator[Line]:
-    """EBS volumes, and what they may do beyond what they come with: gp3 3,000 IOPS and 125 MiB/s, io2 nothing."""
+    """Price EBS volumes and provisioned performance. gp3 includes 3,000 IOPS and 125 MiB/s; io2 includes none."""
     for medium in EBS:
-        mine = [
+        disks_with_region = [
             (d, region_of(m, topology)) for m in machines for d in m.disks if d.medium == medium and d.size
         ]
-        several = len({region for _, region in mine}) > 1
-        for region in sorted({region for _, region in mine}):
-            volumes = [disk for disk, there in mine if there == region]
-            amount = sum(disk.size for disk in volumes) / GIB
-            name = f"EBS {medium}{f', {region}' if several else ''}"
+        is_multi_region = len({region for _, region in disks_with_region}) > 1
+        for region in sorted({region for _, region in disks_with_region}):
+            volumes = [disk for disk, disk_region in disks_with_region if disk_region == region]
+            size_gib = sum(disk.size for disk in volumes) / GIB
+            name = f"EBS {medium}{f', {region}' if is_multi_region else ''}"
             if draws.priced(medium, region):
-                monthly = draws.price(medium, region) * amount
-                yield Line(name, amount, "GiB", monthly, draws.price_source(medium, region))
+                monthly = draws.price(medium, region) * size_gib
+                yield Line(name, size_gib, "GiB", monthly, draws.price_source(medium, region))
             else:
-                yield unpriced(name, amount, "GiB", f"add {medium} to {TABLE}", draws)
+                yield unpriced(name, size_gib, "GiB", f"add {medium} to {TABLE}", draws)
             extras = {"gp3": _beyond_gp3, "io1": _io1_iops, "io2": _io2_iops}
             if medium in extras:
                 yield from extras[medium](volumes, draws)
@@ -118,30 +120,32 @@ def _io1_iops(volumes: Sequence[Disk], draws: Draws) -> Iterator[Line]:
 
 
 def _io2_iops(volumes: Sequence[Disk], draws: Draws) -> Iterator[Line]:
-    """io2 is sold by its IOPS; ``io2-provisioned`` says how many a volume has of which the spec says none."""
-    silent = sum(not disk.iops for disk in volumes)
-    bought = draws.zeros() + sum(disk.iops for disk in volumes)
+    """Price io2 IOPS, using the ``io2-provisioned`` row for volumes whose IOPS the spec omits."""
+    unspecified_count = sum(not disk.iops for disk in volumes)
+    provisioned = draws.zeros() + sum(disk.iops for disk in volumes)
     rows = ["io2-iops"]
-    if silent:
-        bought = bought + silent * draws.price("io2-provisioned")
+    if unspecified_count:
+        provisioned = provisioned + unspecified_count * draws.price("io2-provisioned")
         rows = [*rows, "io2-provisioned"]
-    monthly = bought * draws.price("io2-iops")
+    monthly = provisioned * draws.price("io2-iops")
     sources = draws.sources("price", *rows)
-    yield Line("EBS io2, provisioned IOPS", float(bought.mean()), "IOPS", monthly, sources)
+    yield Line("EBS io2, provisioned IOPS", float(provisioned.mean()), "IOPS", monthly, sources)
 
 
 def _beyond_gp3(volumes: Sequence[Disk], draws: Draws) -> Iterator[Line]:
     table = disks()
-    included = {what: row.mid * SCALE[row.unit] for (medium, what), row in table.items() if medium == "gp3"}
-    more = sum(max(0.0, disk.iops - included["iops"]) for disk in volumes)
-    if more:
+    included = {
+        quantity: row.mid * SCALE[row.unit] for (medium, quantity), row in table.items() if medium == "gp3"
+    }
+    extra_iops = sum(max(0.0, disk.iops - included["iops"]) for disk in volumes)
+    if extra_iops:
         source = draws.sources("price", "gp3-iops")
-        yield Line("EBS gp3, more IOPS", more, "IOPS", draws.price("gp3-iops") * more, source)
-    quicker = sum(max(0.0, disk.throughput - included["throughput"]) for disk in volumes) / 2**20
-    if quicker:
-        monthly = draws.price("gp3-throughput") * quicker
+        yield Line("EBS gp3, more IOPS", extra_iops, "IOPS", draws.price("gp3-iops") * extra_iops, source)
+    extra_mib_per_s = sum(max(0.0, disk.throughput - included["throughput"]) for disk in volumes) / 2**20
+    if extra_mib_per_s:
+        monthly = draws.price("gp3-throughput") * extra_mib_per_s
         source = draws.sources("price", "gp3-throughput")
-        yield Line("EBS gp3, more throughput", quicker, "MiB/s", monthly, source)
+        yield Line("EBS gp3, more throughput", extra_mib_per_s, "MiB/s", monthly, source)
 
 
 def _moved(flow: Flow, draws: Draws) -> Line:
@@ -158,11 +162,17 @@ def _moved(flow: Flow, draws: Draws) -> Line:
 
 
 def _translated(machines: Sequence[Machine], moved: tuple[Flow, ...], draws: Draws) -> Line:
-    """What leaves instances without a public address goes through NAT gateways, which take their own price a GB."""
+    """Price NAT gateway processing for the internet traffic of instances without a public address."""
     import numpy as np
 
-    out = [flow for flow in moved if flow.crosses == "internet"]
-    share = sum(not m.public_address for m in machines) / len(machines)
-    passed = share * sum((flow.bytes for flow in out), start=draws.zeros()) / GB
+    egress = [flow for flow in moved if flow.crosses == "internet"]
+    private_fraction = sum(not m.public_address for m in machines) / len(machines)
+    processed_gb = private_fraction * sum((flow.bytes for flow in egress), start=draws.zeros()) / GB
     source = f"{draws.sources('price', 'nat-gb')}; assumes equal traffic per instance"
-    return Line("NAT gateways, bytes", float(np.median(passed)), "GB", passed * draws.price("nat-gb"), source)
+    return Line(
+        "NAT gateways, bytes",
+        float(np.median(processed_gb)),
+        "GB",
+        processed_gb * draws.price("nat-gb"),
+        source,
+    )

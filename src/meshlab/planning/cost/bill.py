@@ -1,4 +1,4 @@
-"""What the cluster costs in a month, cloud and rack alike, item by item."""
+"""The itemised monthly cost of a cluster, in the cloud and on premises."""
 
 from __future__ import annotations
 
@@ -60,9 +60,9 @@ def monthly_cost(
     live_prices
         Overrides for rows of the price table, with the same keys (see `meshlab.live.aws.prices`).
     """
-    draws = Draws(samples, seed, live_prices, topology=topology)
+    sampler = Draws(samples, seed, live_prices, topology=topology)
     method = f"{samples} samples, seed {seed}"
-    lines = list(_lines(topology, draws))
+    lines = list(_lines(topology, sampler))
     items = [
         CostItem(
             line.item,
@@ -74,18 +74,18 @@ def monthly_cost(
         )
         for line in lines
     ]
-    return (*items, _total(lines, draws))
+    return (*items, _total(lines, sampler))
 
 
 def monthly_total(topology: Topology, draws: Draws) -> CostItem:
-    """Gives the last line of the bill alone, in worlds that are drawn already."""
+    """Return only the bill's total, using an existing sampler."""
     return _total(list(_lines(topology, draws)), draws)
 
 
 def monthly_worlds(topology: Topology, draws: Draws) -> tuple[NDArray[np.float64], dict[str, float]]:
-    """Gives the whole bill in USD a month, one value per world, and what has no price: how many of what.
+    """Return samples of the total in USD per month, and the quantity of each unpriced item.
 
-    The same draws make two designs comparable; where both have as many without a price, their difference is whole.
+    Use one sampler to compare two designs. Their cost difference is complete if their unpriced items are equal.
     """
     lines = list(_lines(topology, draws))
     return _sum(lines, draws), {line.missing: line.count for line in lines if line.missing}
@@ -103,39 +103,41 @@ def _sum(lines: list[Line], draws: Draws) -> NDArray[np.float64]:
 
 def _own_prices(topology: Topology, draws: Draws) -> Iterator[Line]:
     """Yield hosts, and machines with their own price. That price includes disks; a host's includes its machines."""
-    alike: dict[tuple[str, float], list[str]] = {}
-    parts: tuple[Host | Machine, ...] = (*topology.hosts, *topology.machines)
-    for part in parts:
-        if draws.stated(part.name):
-            yield hourly(f"{part.kind} {part.name}", part.name, 1, draws)
-        elif part.monthly_cost is not None:
-            alike.setdefault((part.kind, part.monthly_cost), []).append(part.name)
-        elif isinstance(part, Host):
-            guests = topology.machines_in(part.name)
+    names_by_price: dict[tuple[str, float], list[str]] = {}
+    components: tuple[Host | Machine, ...] = (*topology.hosts, *topology.machines)
+    for component in components:
+        if draws.stated(component.name):
+            yield hourly(f"{component.kind} {component.name}", component.name, 1, draws)
+        elif component.monthly_cost is not None:
+            names_by_price.setdefault((component.kind, component.monthly_cost), []).append(component.name)
+        elif isinstance(component, Host):
+            guests = topology.machines_in(component.name)
             if not guests or not all(has_own_price(machine, draws) for machine in guests):
-                yield unpriced(f"host {part.name}", 1, "piece", "set its `monthly-cost` in the spec", draws)
-    for (kind, price), named in alike.items():
-        listed = names(named if len(named) < 5 else [*named[:3], f"{len(named) - 3} more"])
-        label = f"{kind}{'s' if len(named) > 1 else ''} {listed}"
-        yield Line(label, len(named), "piece", draws.zeros() + price * len(named), "the spec")
+                yield unpriced(
+                    f"host {component.name}", 1, "piece", "set its `monthly-cost` in the spec", draws
+                )
+    for (kind, price), members in names_by_price.items():
+        listed = names(members if len(members) < 5 else [*members[:3], f"{len(members) - 3} more"])
+        label = f"{kind}{'s' if len(members) > 1 else ''} {listed}"
+        yield Line(label, len(members), "piece", draws.zeros() + price * len(members), "the spec")
 
 
 def _claims(topology: Topology, draws: Draws) -> Iterator[Line]:
     """Yield the persistent volumes that are not on the machines' disks."""
     for kind in ("zonal", "network"):
         sizes = (
-            v.size * (1 if v.shared else len(w.bound))
-            for w in topology.all_workloads
-            for v in w.claims
-            if v.type == kind
+            volume.size * (1 if volume.shared else len(workload.bound))
+            for workload in topology.all_workloads
+            for volume in workload.claims
+            if volume.type == kind
         )
         name = f"{kind} persistent volumes"
         item = f"{kind}-volume"
-        amount = sum(sizes) / GIB
-        if amount and draws.priced(item):
-            yield Line(name, amount, "GiB", draws.price(item) * amount, draws.price_source(item))
-        elif amount:
-            yield unpriced(name, amount, "GiB", f"add {item} to {TABLE}, in USD/GB-month", draws)
+        size_gib = sum(sizes) / GIB
+        if size_gib and draws.priced(item):
+            yield Line(name, size_gib, "GiB", draws.price(item) * size_gib, draws.price_source(item))
+        elif size_gib:
+            yield unpriced(name, size_gib, "GiB", f"add {item} to {TABLE}, in USD/GB-month", draws)
 
 
 def _lines(topology: Topology, draws: Draws) -> Iterator[Line]:
@@ -151,5 +153,5 @@ def _lines(topology: Topology, draws: Draws) -> Iterator[Line]:
         elif draws.stated("omni"):
             yield Line("Omni subscription", 1, "month", draws.price("omni"), draws.price_source("omni"))
         else:
-            how = "set `orchestrator.monthly-cost` in the spec"
-            yield unpriced("Omni subscription", 1, "month", how, draws)
+            hint = "set `orchestrator.monthly-cost` in the spec"
+            yield unpriced("Omni subscription", 1, "month", hint, draws)

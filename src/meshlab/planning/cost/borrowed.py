@@ -1,4 +1,4 @@
-"""What the price table does not have for the places of a design, in sentences."""
+"""Notes on a bill's assumptions, such as fallback prices for regions that the price table lacks."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ from meshlab.planning.tables import PRICED_REGION, priced_in, prices
 def elsewhere(topology: Topology) -> tuple[str, ...]:
     """Return the design's AWS regions other than the price table's default region, sorted.
 
-    `borrowed` reports which prices are actually missing for them.
+    `describe_price_fallbacks` reports which prices are actually missing for them.
     """
     regions = {site.region for site in topology.sites if site.place == "aws-region" and site.region}
     return tuple(sorted(regions - {PRICED_REGION}))
 
 
 def bill_notes(topology: Topology, known: Iterable[str] = ()) -> tuple[str, ...]:
-    """Return the unused rows of the user's prices and all assumptions of the bill, including `borrowed` prices."""
-    draws = Draws(2, 0, topology=topology)
-    monthly_total(topology, draws)
-    notes = [*table_notes(topology, "prices", draws.used_origins()), *borrowed(topology, known)]
-    if servers := colocated(topology, draws):
+    """Return notes on the user's unused price rows and on all assumptions of the bill, including fallback prices."""
+    sampler = Draws(2, 0, topology=topology)
+    monthly_total(topology, sampler)
+    notes = [*table_notes(topology, "prices", sampler.used_origins()), *borrowed(topology, known)]
+    if servers := colocated(topology, sampler):
         notes.append(
             f"on-premises servers ({len(servers)}) are estimated at colocation prices; set their `monthly-cost`"
         )
@@ -38,34 +38,31 @@ def bill_notes(topology: Topology, known: Iterable[str] = ()) -> tuple[str, ...]
 
 
 def borrowed(topology: Topology, known: Iterable[str] = ()) -> tuple[str, ...]:
-    """Says whose prices stand for those of a region, and that nothing is known of another cloud.
+    """Return notes on prices taken from another region, clouds without bundled data, and assumed sizes.
 
-    Parameters
-    ----------
-    known
-        Names of prices beside those of the table (live ones).
+    `live_price_keys` names prices that are available in addition to the table.
     """
-    table = {*prices(topology), *known}
-    draws = Draws(1, 0, topology=topology)
-    found: dict[str, set[str]] = {}
+    price_keys = {*prices(topology), *known}
+    sampler = Draws(1, 0, topology=topology)
+    missing_by_region: dict[str, set[str]] = {}
     for machine in topology.machines:
         region = region_of(machine, topology)
-        if paid_at(machine, topology) != "aws" or not region or has_own_price(machine, draws):
+        if paid_at(machine, topology) != "aws" or not region or has_own_price(machine, sampler):
             continue
-        sold = [machine.instance_type, *(d.medium for d in machine.disks if d.medium in EBS)]
-        for item in sold:
-            if item in table and priced_in(item, region) not in table and not draws.stated(item):
-                found.setdefault(region, set()).add(item)
-    said = [
+        billed_items = [machine.instance_type, *(d.medium for d in machine.disks if d.medium in EBS)]
+        for item in billed_items:
+            if item in price_keys and priced_in(item, region) not in price_keys and not sampler.stated(item):
+                missing_by_region.setdefault(region, set()).add(item)
+    notes = [
         f"no {region} prices for {', '.join(sorted(items))}; using {PRICED_REGION} list prices"
-        for region, items in sorted(found.items())
+        for region, items in sorted(missing_by_region.items())
     ]
     clouds = {site.provider or site.name for site in topology.sites if site.place == "cloud"}
     if "aws" in clouds:
         clouds.remove("aws")
-        said.append(f"the AWS region is not stated; using {PRICED_REGION} list prices")
-    said += [
+        notes.append(f"the AWS region is not stated; using {PRICED_REGION} list prices")
+    notes += [
         f"no prices or failure rates are bundled for {name}; only those you supply are used"
         for name in sorted(clouds)
     ]
-    return (*said, *assumed(topology, "sizes", "instance-type", "cores"))
+    return (*notes, *assumed(topology, "sizes", "instance-type", "cores"))

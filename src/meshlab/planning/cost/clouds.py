@@ -1,4 +1,4 @@
-"""What another cloud than AWS takes: nothing is known of it but what somebody adds to the price table."""
+"""Costs at cloud providers other than AWS. No prices are bundled, so the user must supply them."""
 
 from __future__ import annotations
 
@@ -14,23 +14,29 @@ if TYPE_CHECKING:
 
 
 def cloud_lines(topology: Topology, draws: Draws) -> Iterator[Line]:
-    """Gives the lines of machines at other clouds, by provider and type, and what they pay for beside them.
+    """Yield the bill lines for machines at other clouds, by provider and instance type.
 
     The price item ``<provider>-other`` covers volumes, addresses and traffic.
     """
     providers = {site.name: site.provider or site.name for site in topology.sites if site.place == "cloud"}
     machines = list_priced(topology, "cloud", draws)
     counts = Counter((providers[m.site], m.instance_type, region_of(m, topology)) for m in machines)
-    several = len({region for _, _, region in counts}) > 1
-    for (provider, kind, region), count in sorted(counts.items()):
-        where = f", {region}" if several and region else ""
-        if not kind:
-            how = "set the machines' `monthly-cost` in the spec"
-            yield unpriced(f"{provider}, machines without a type{where}", count, "piece", how, draws)
-        elif draws.priced(kind, region):
-            yield hourly(f"{provider} {kind}{where}", kind, count, draws, region)
+    is_multi_region = len({region for _, _, region in counts}) > 1
+    for (provider, instance_type, region), count in sorted(counts.items()):
+        suffix = f", {region}" if is_multi_region and region else ""
+        if not instance_type:
+            hint = "set the machines' `monthly-cost` in the spec"
+            yield unpriced(f"{provider}, machines without a type{suffix}", count, "piece", hint, draws)
+        elif draws.priced(instance_type, region):
+            yield hourly(f"{provider} {instance_type}{suffix}", instance_type, count, draws, region)
         else:
-            yield unpriced(f"{provider} {kind}{where}", count, "piece", f"add {kind} to {TABLE}", draws)
+            yield unpriced(
+                f"{provider} {instance_type}{suffix}",
+                count,
+                "piece",
+                f"add {instance_type} to {TABLE}",
+                draws,
+            )
     for provider in sorted({provider for provider, _, _ in counts}):
         item = f"{provider.lower().replace(' ', '-')}-other"
         name = f"{provider}, volumes, addresses and traffic"

@@ -1,4 +1,4 @@
-"""One line of the bill in every world, and where a machine is paid for."""
+"""Sampled bill lines, and helpers that determine how a machine is billed."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ EBS = ("gp2", "gp3", "io1", "io2", "st1", "sc1", "standard")
 
 @dataclass(frozen=True)
 class Line:
-    """How many of what unit, and USD a month in every world.
+    """A billed item with its quantity and samples of its cost in USD per month.
 
-    ``missing`` says why there is no price, and how to give it: then `monthly` is nothing, and the total is at least
-    the rest.
+    If the price is unknown, ``missing`` explains how to supply it and `monthly` is zero, which makes the total
+    a lower bound.
     """
 
     item: str
@@ -39,24 +39,29 @@ class Line:
 
 
 def unpriced(item: str, count: float, unit: str, how: str, draws: Draws) -> Line:
-    """Gives the line of something without a price."""
     return Line(item, count, unit, draws.zeros(), how, f"{item}: {how}")
 
 
 def hourly(name: str, item: str, count: float, draws: Draws, region: str = "") -> Line:
-    """Gives the line of something that is paid for by the hour."""
+    """Return the monthly line for an item that is billed by the hour."""
     monthly = draws.price(item, region) * count * HOURS_PER_MONTH
     return Line(name, count, "piece", monthly, draws.price_source(item, region))
 
 
 def paid_at(machine: Machine, topology: Topology) -> Literal["aws", "cloud", "rack"]:
-    """Gives who is paid for a machine: AWS, another cloud, or who sells servers and racks."""
+    """Return whether a machine is billed by AWS, by another cloud or as on-premises hardware (``rack``)."""
     site = next((site for site in topology.sites if site.name == machine.site), None)
     place = site.place if site else "datacentre"
     if site and place == "cloud":
         return "aws" if site.provider == "aws" else "cloud"
-    known = instance_type(machine.instance_type) if machine.instance_type and place != "aws-region" else None
-    return "aws" if place == "aws-region" or (known and known.provider.lower() == "aws") else "rack"
+    catalogue_entry = (
+        instance_type(machine.instance_type) if machine.instance_type and place != "aws-region" else None
+    )
+    return (
+        "aws"
+        if place == "aws-region" or (catalogue_entry and catalogue_entry.provider.lower() == "aws")
+        else "rack"
+    )
 
 
 def has_own_price(part: Machine | Host, draws: Draws) -> bool:
@@ -65,14 +70,14 @@ def has_own_price(part: Machine | Host, draws: Draws) -> bool:
 
 
 def list_priced(topology: Topology, payee: str, draws: Draws) -> list[Machine]:
-    """Return the machines of one payee (see `paid_at`) that have neither a price of their own nor a host."""
+    """Return the machines in a billing category that have neither an explicit price nor a host."""
     return [
-        m
-        for m in topology.machines
-        if not m.host and not has_own_price(m, draws) and paid_at(m, topology) == payee
+        machine
+        for machine in topology.machines
+        if not machine.host and not has_own_price(machine, draws) and paid_at(machine, topology) == payee
     ]
 
 
 def region_of(machine: Machine, topology: Topology) -> str:
-    """Gives the region whose prices hold for a machine; empty where its site names none."""
+    """Return the region of a machine's site, or an empty string."""
     return next((site.region for site in topology.sites if site.name == machine.site), "")

@@ -1,4 +1,4 @@
-"""Prices and volumes of one world: each drawn once and used wherever it is paid for."""
+"""Monte Carlo sampling of prices and traffic. Each row is sampled once and shared by all bill lines."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class Draws:
-    """Draws rows of ``data/prices.csv`` and ``data/traffic.csv``; the same seed gives the same bits.
+    """Samples rows of ``data/prices.csv`` and ``data/traffic.csv``, reproducibly for a given seed.
 
     Parameters
     ----------
@@ -39,11 +39,10 @@ class Draws:
         self._drawn: dict[tuple[str, str], NDArray[np.float64]] = {}
 
     def priced(self, item: str, region: str = "") -> bool:
-        """Whether the table has a price: the region's own, or that of `PRICED_REGION` to stand for it."""
+        """Return whether there is a price for the region, or a fallback from `DEFAULT_PRICE_REGION`."""
         return self._of(item, region) in self._tables["price"]
 
     def stated(self, item: str, region: str = "") -> bool:
-        """Whether the user supplied the price."""
         return self.priced(item, region) and bool(self._tables["price"][self._of(item, region)].origin)
 
     def used_origins(self) -> set[str]:
@@ -54,21 +53,23 @@ class Draws:
         return self._draw("price", self._of(item, region))
 
     def price_source(self, item: str, region: str = "") -> str:
-        """Gives where a price comes from, and for which region it stands where it is another's."""
-        found = self._of(item, region)
-        stands = found != priced_in(item, region) and not self.stated(item, region)
-        return self.sources("price", found) + (f"; {PRICED_REGION} price used for {region}" if stands else "")
+        """Return the source of a price, with a note if it is a fallback from the default region."""
+        key = self._of(item, region)
+        is_fallback = key != priced_in(item, region) and not self.stated(item, region)
+        return self.sources("price", key) + (
+            f"; {PRICED_REGION} price used for {region}" if is_fallback else ""
+        )
 
     def _of(self, item: str, region: str) -> str:
         item = normalised(item)
-        own = priced_in(item, normalised(region))
-        return own if own in self._tables["price"] else item
+        regional_key = priced_in(item, normalised(region))
+        return regional_key if regional_key in self._tables["price"] else item
 
     def traffic(self, quantity: str) -> NDArray[np.float64]:
         return self._draw("traffic", quantity)
 
     def sources(self, table: str, *names: str) -> str:
-        """Gives where these rows come from, each with its date where the table has one."""
+        """Return the distinct sources of these rows, with their dates where known."""
         return "; ".join(dict.fromkeys(self._tables[table][name].source for name in names))
 
     def zeros(self) -> NDArray[np.float64]:
@@ -88,6 +89,6 @@ class Draws:
         return self._drawn[key]
 
     def triangle(self, name: str, row: Row) -> NDArray[np.float64]:
-        """Draws a row of another table, by a name of its own."""
+        """Sample a row from another table. `name` identifies its random stream."""
         self._tables.setdefault("other", {})[name] = row
         return self._draw("other", name)

@@ -1,4 +1,4 @@
-"""What machines of one's own take: servers, racks, hands, switches, and the way to the internet."""
+"""On-premises costs: servers, colocation, remote hands, switches, uplinks and IP transit."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from meshlab.planning.cost.price_sampling import Draws
 
 INCLUDED_MEMORY = {"16-cores": 128 * GIB, "32-cores": 512 * GIB}
-"""What a server of the price table comes with, bytes (prices.csv, server-16-cores and server-32-cores)."""
+"""Memory included in the ``server-16-cores`` and ``server-32-cores`` prices of ``prices.csv``."""
 
 
 def colocated(topology: Topology, draws: Draws) -> list[Machine]:
@@ -27,25 +27,25 @@ def colocated(topology: Topology, draws: Draws) -> list[Machine]:
     uplinks = [x for x in topology.links if x.a != x.b and x.bandwidth and stated(x, "bandwidth")]
     sites = {end for link in uplinks for end in (link.a, link.b)}
     return [
-        m
-        for m in list_priced(topology, "rack", draws)
-        if m.cores >= 16
-        and m.memory >= 64e9
-        and stated(m, "cores")
-        and m.site in sites
-        and not m.instance_type
+        machine
+        for machine in list_priced(topology, "rack", draws)
+        if machine.cores >= 16
+        and machine.memory >= 64e9
+        and stated(machine, "cores")
+        and machine.site in sites
+        and not machine.instance_type
     ]
 
 
 def rack_lines(topology: Topology, draws: Draws) -> Iterator[Line]:
-    """Yield the lines for on-premises machines without a price of their own, switches, uplinks and transit."""
+    """Yield the lines for on-premises machines without an explicit price, switches, uplinks and transit."""
     racked = colocated(topology, draws)
     estimated = {machine.name for machine in racked}
     others = Counter(m.instance_type for m in list_priced(topology, "rack", draws) if m.name not in estimated)
-    for kind, count in sorted(others.items()):
-        name = f"on-premises {kind or 'machines'}"
-        if draws.priced(kind):
-            yield hourly(name, kind, count, draws)
+    for instance_type, count in sorted(others.items()):
+        name = f"on-premises {instance_type or 'machines'}"
+        if draws.priced(instance_type):
+            yield hourly(name, instance_type, count, draws)
         else:
             yield unpriced(name, count, "piece", "set the machines' `monthly-cost` in the spec", draws)
     for size, machines in _by_size(racked).items():
@@ -59,9 +59,11 @@ def rack_lines(topology: Topology, draws: Draws) -> Iterator[Line]:
             *_transit(topology, draws),
             *_switches(topology, draws),
         ):
-            known = racked or draws.stated(item)
+            is_priced = racked or draws.stated(item)
             yield (
-                line if known else unpriced(line.item, line.count, line.unit, f"add {item} to {TABLE}", draws)
+                line
+                if is_priced
+                else unpriced(line.item, line.count, line.unit, f"add {item} to {TABLE}", draws)
             )
 
 
@@ -77,51 +79,57 @@ def _switches(topology: Topology, draws: Draws) -> Iterator[tuple[str, Line]]:
 
 
 def _by_size(racked: Sequence[Machine]) -> dict[str, list[Machine]]:
-    """Servers by the least size of the table that has their cores; larger ones by their own cores."""
-    found: dict[str, list[Machine]] = {}
+    """Group servers by the smallest priced size with enough cores, or by core count if there is none."""
+    groups: dict[str, list[Machine]] = {}
     for machine in sorted(racked, key=lambda m: m.cores):
-        size = 16 if machine.cores <= 16 else 32 if machine.cores <= 32 else machine.cores
-        found.setdefault(f"{size}-cores", []).append(machine)
-    return found
+        size = next((cores for cores in (16, 32) if machine.cores <= cores), machine.cores)
+        groups.setdefault(f"{size}-cores", []).append(machine)
+    return groups
 
 
 def _servers(size: str, machines: Sequence[Machine], draws: Draws) -> Iterator[Line]:
     name = f"servers of {size.replace('-', ' ')}"
     count = len(machines)
-    bought = f"server-{size}"
-    power = f"server-power-{size}"
-    if not (draws.priced(bought) and draws.priced(power)):
-        how = "set the machines' `monthly-cost` in the spec"
-        yield unpriced(name, count, "piece", how, draws)
+    purchase_item = f"server-{size}"
+    power_item = f"server-power-{size}"
+    if not (draws.priced(purchase_item) and draws.priced(power_item)):
+        hint = "set the machines' `monthly-cost` in the spec"
+        yield unpriced(name, count, "piece", hint, draws)
         return
-    monthly = count * draws.price(bought) / draws.price("server-life")
+    monthly = count * draws.price(purchase_item) / draws.price("server-life")
     yield Line(
-        f"{name}, depreciation", count, "piece", monthly, draws.sources("price", bought, "server-life")
+        f"{name}, depreciation", count, "piece", monthly, draws.sources("price", purchase_item, "server-life")
     )
-    monthly = count * draws.price(power) * draws.price("colocation")
-    yield Line(f"{name}, colocation", count, "piece", monthly, draws.sources("price", power, "colocation"))
+    monthly = count * draws.price(power_item) * draws.price("colocation")
+    yield Line(
+        f"{name}, colocation", count, "piece", monthly, draws.sources("price", power_item, "colocation")
+    )
     included = INCLUDED_MEMORY.get(size, INCLUDED_MEMORY["32-cores"])
-    more = sum(max(0.0, machine.memory - included) for machine in machines) / GIB
-    if more:
-        monthly = more * draws.price("server-memory") / draws.price("server-life")
+    extra_gib = sum(max(0.0, machine.memory - included) for machine in machines) / GIB
+    if extra_gib:
+        monthly = extra_gib * draws.price("server-memory") / draws.price("server-life")
         sources = draws.sources("price", "server-memory", "server-life")
-        yield Line(f"more memory in {name}", more, "GiB", monthly, sources)
+        yield Line(f"more memory in {name}", extra_gib, "GiB", monthly, sources)
 
 
 def _uplinks(topology: Topology, draws: Draws) -> Iterator[tuple[str, Line]]:
-    """The port of each data centre's widest uplink."""
+    """Price the port of each data centre's fastest uplink."""
     ports: Counter[str] = Counter()
     for site in topology.sites:
         if site.place == "datacentre":
-            ways = [x.bandwidth for x in topology.links if site.name in (x.a, x.b) and x.a != x.b]
-            if ways:
-                ports["uplink-10g" if max(ways) > 1e9 else "uplink-1g"] += 1
+            bandwidths = [
+                link.bandwidth
+                for link in topology.links
+                if site.name in (link.a, link.b) and link.a != link.b
+            ]
+            if bandwidths:
+                ports["uplink-10g" if max(bandwidths) > 1e9 else "uplink-1g"] += 1
     for item, count in sorted(ports.items()):
-        what = "more than" if item == "uplink-10g" else "up to"
+        qualifier = "more than" if item == "uplink-10g" else "up to"
         yield (
             item,
             Line(
-                f"uplink of the data centre, port of {what} 1 Gbps",
+                f"uplink of the data centre, port of {qualifier} 1 Gbps",
                 count,
                 "piece",
                 count * draws.price(item),
@@ -131,16 +139,16 @@ def _uplinks(topology: Topology, draws: Draws) -> Iterator[tuple[str, Line]]:
 
 
 def _transit(topology: Topology, draws: Draws) -> Iterator[tuple[str, Line]]:
-    """The data centre's way to the internet, by what the chains on its machines move at the median."""
+    """Price IP transit for the traffic of on-premises chain nodes."""
     racked = {m.name for m in topology.machines if paid_at(m, topology) == "rack"}
-    loads = [
+    replicas = [
         w for w in topology.workloads for name in w.machines[: w.replicas] if name in racked and not w.group
     ]
-    sent = [sent_by(w, topology, draws) for w in loads]
-    if any(sources for _, sources in sent):
-        rate = sum((rate for rate, _ in sent), start=draws.zeros()) * 8 / 1e6
-        moved = dict.fromkeys(text for _, sources in sent for text in sources)
-        source = "; ".join([draws.sources("price", "transit"), *moved])
+    egress = [sent_by(w, topology, draws) for w in replicas]
+    if any(sources for _, sources in egress):
+        rate = sum((rate for rate, _ in egress), start=draws.zeros()) * 8 / 1e6
+        traffic_sources = dict.fromkeys(text for _, sources in egress for text in sources)
+        source = "; ".join([draws.sources("price", "transit"), *traffic_sources])
         yield (
             "transit",
             Line(

@@ -1,4 +1,7 @@
-"""What if it were built otherwise: designs varied, measured, compared, and one recommended."""
+"""Design exploration: generate variants of a cluster, measure and compare them, and recommend one.
+
+Start with `exploration.explore`. `dimensions` lists the choices that can be varied.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which limits bound an exploration: what was asked, how many designs miss it, and how many it rejects."""
+"""Summarise how many designs violate, and are rejected by, each constraint of an exploration."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Bound:
-    """A limit: the constraint's name, what is asked in words, and how many designs it costs.
+    """The effect of one constraint on an exploration.
 
-    A design is rejected by one constraint (`limits.missed` says which) and may miss others: ``missing`` designs miss
-    this one, it ``rejects`` some of them, and ``alone`` miss nothing else, so they would be left without it.
+    A design can violate several constraints but is rejected by only the first (see `limits.find_violations`).
+    ``sole_violations`` counts the designs that would pass without this constraint.
     """
 
     constraint: str
@@ -28,7 +28,7 @@ class Bound:
 
     @property
     def verdict(self) -> str:
-        """Whether it binds: whether it rejects a design."""
+        """A description of whether the constraint is binding."""
         if self.rejects:
             return "rejects designs"
         return (
@@ -39,36 +39,40 @@ class Bound:
 
 
 def bounds(found: Exploration) -> tuple[Bound, ...]:
-    """Gives each limit of an exploration with what it does, in the order in which they are asked for."""
-    asked = found.limits
-    none = float("inf")
-    words = {"fits": "every workload fits on its machine"}
-    if any(miss.constraint == "price" for one in found.designs for miss in one.missed):
-        words["price"] = "the design adds no item with an unknown price"
+    """Return a summary of each constraint that applies to the exploration."""
+    limits = found.limits
+    unlimited = float("inf")
+    descriptions = {"fits": "every workload fits on its machine"}
+    if any(violation.constraint == "price" for design in found.designs for violation in design.missed):
+        descriptions["price"] = "the design adds no item with an unknown price"
     if found.load:
         for kind in found.today.measures.latency:
-            words[f"load {kind}"] = f"sustains {found.load:,g} requests per second"
-    words |= {
-        f"min-availability {name}": f"at least {least:.5%}" for name, least in asked.availability.items()
+            descriptions[f"load {kind}"] = f"sustains {found.load:,g} requests per second"
+    descriptions |= {
+        f"min-availability {name}": f"at least {minimum:.5%}" for name, minimum in limits.availability.items()
     }
-    words |= {f"max-latency {kind}": f"p99 at most {duration(most)}" for kind, most in asked.latency.items()}
-    if asked.budget < none:
-        words["budget"] = f"at most {asked.budget:,.0f} USD per month (median)"
-    if asked.horizon > 0:
-        words["horizon"] = (
-            f"no resource runs out within {asked.horizon:.0f} months ({CONFIDENCE:.0%} probability)"
+    descriptions |= {
+        f"max-latency {kind}": f"p99 at most {duration(maximum)}" for kind, maximum in limits.latency.items()
+    }
+    if limits.budget < unlimited:
+        descriptions["budget"] = f"at most {limits.budget:,.0f} USD per month (median)"
+    if limits.horizon > 0:
+        descriptions["horizon"] = (
+            f"no resource runs out within {limits.horizon:.0f} months ({CONFIDENCE:.0%} probability)"
         )
-    if found.sizing and any(miss.constraint == "n+1" for one in found.designs for miss in one.missed):
-        words["n+1"] = found.sizing.goal
-    return tuple(_bound(found, constraint, text) for constraint, text in words.items())
+    if found.sizing and any(
+        violation.constraint == "n+1" for design in found.designs for violation in design.missed
+    ):
+        descriptions["n+1"] = found.sizing.goal
+    return tuple(_bound(found, constraint, text) for constraint, text in descriptions.items())
 
 
 def _bound(found: Exploration, constraint: str, text: str) -> Bound:
-    misses = [[miss.constraint for miss in one.missed] for one in found.designs]
+    violated_by_design = [[violation.constraint for violation in design.missed] for design in found.designs]
     return Bound(
         constraint,
         text,
-        missing=sum(constraint in them for them in misses),
-        rejects=sum(them[:1] == [constraint] for them in misses),
-        alone=sum(them == [constraint] for them in misses),
+        missing=sum(constraint in violated for violated in violated_by_design),
+        rejects=sum(violated[:1] == [constraint] for violated in violated_by_design),
+        alone=sum(violated == [constraint] for violated in violated_by_design),
     )

@@ -1,4 +1,4 @@
-"""Changes to the control plane: how many masters, over how many zones or regions, on which disks."""
+"""Design changes to the control plane: node count, spread over zones, and disk type."""
 
 from __future__ import annotations
 
@@ -10,17 +10,18 @@ from meshlab.planning.tables import explored
 
 
 def masters(topology: Topology, value: str) -> Topology:
-    """Gives the topology with this many control-plane machines, each a member of etcd and of what the others serve.
+    """Return the topology with this many control-plane nodes.
 
-    New ones are copies of those there are, placed over the same zones in turn. Vault's pods stay where they are.
+    New nodes copy the existing ones in turn, including their zones and their membership of etcd and services.
+    Vault's pods do not move.
     """
     wanted = int(value)
-    there = topology.control_plane
-    if wanted < len(there):
-        return topology.without(*(m.name for m in there[wanted:]))
+    existing = topology.control_plane
+    if wanted < len(existing):
+        return topology.without(*(m.name for m in existing[wanted:]))
     changed = topology
-    for position in range(len(there), wanted):
-        changed = _another_master(changed, there[position % len(there)])
+    for position in range(len(existing), wanted):
+        changed = _another_master(changed, existing[position % len(existing)])
     return changed
 
 
@@ -46,7 +47,7 @@ def _another_master(topology: Topology, like: Machine) -> Topology:
 
 
 def over_zones(topology: Topology, count: int) -> Topology:
-    """Gives the topology with the masters spread in turn over the first `count` zones of their site."""
+    """Spread the control-plane nodes round-robin over the first `count` zones of their site."""
     site = topology.control_plane[0].site
     zones = [zone for zone in topology.zones if zone.site == site]
     if len(zones) < count:
@@ -64,39 +65,36 @@ def over_zones(topology: Topology, count: int) -> Topology:
 def _moved(topology: Topology, machine: Machine, zone: Zone) -> Topology:
     if machine.zone == zone.name:
         return topology
-    there = replace(machine, zone=zone.name, site=zone.site)
-    return topology.with_component(replace(there, address=next_address(topology, there, zone.subnet)))
+    relocated = replace(machine, zone=zone.name, site=zone.site)
+    return topology.with_component(replace(relocated, address=next_address(topology, relocated, zone.subnet)))
 
 
 def system_disk(topology: Topology, medium: str) -> Topology:
-    """Gives the topology with the masters' cloud disks of this kind; io2's synchronous writes are quicker.
-
-    Only between gp3 and io2; how much quicker is in ``data/explore.csv``.
-    """
+    """Switch the control plane's disks between gp3 and io2, scaling fsync latency by ``data/explore.csv``."""
     changed = topology
-    share = explored()["io2-fsync"]
+    io2_ratio = explored()["io2-fsync"]
     for machine in topology.control_plane:
         disks = []
         for disk in machine.disks:
             if disk.medium in ("gp3", "io2") and disk.medium != medium:
-                factor = share.mid if medium == "io2" else 1 / share.mid
-                quicker = replace(disk.fsync.scaled(factor), source=f"{disk.fsync.source}; {share.source}")
-                disk = replace(disk, medium=medium, fsync=quicker)  # type: ignore[arg-type]
+                factor = io2_ratio.mid if medium == "io2" else 1 / io2_ratio.mid
+                fsync = replace(disk.fsync.scaled(factor), source=f"{disk.fsync.source}; {io2_ratio.source}")
+                disk = replace(disk, medium=medium, fsync=fsync)  # type: ignore[arg-type]
             disks.append(disk)
         changed = changed.with_component(replace(machine, disks=tuple(disks)))
     return changed
 
 
 def inserted(topology: Topology, machine: Machine, *, after: str) -> Topology:
-    """Gives the topology with a machine added behind another, so that the order of the spec stays readable."""
-    parts = list(topology.components)
-    position = next(i for i, component in enumerate(parts) if component.name == after)
-    parts.insert(position + 1, machine)
-    return replace(topology, components=tuple(parts))
+    """Insert a machine after the named component, to keep related machines together in the spec."""
+    components = list(topology.components)
+    position = next(i for i, component in enumerate(components) if component.name == after)
+    components.insert(position + 1, machine)
+    return replace(topology, components=tuple(components))
 
 
 def unused(topology: Topology, stem: str) -> str:
-    """Gives the first name stem1, stem2, ... that no component has."""
+    """Return the first of stem1, stem2, ... that is not a component name."""
     number = 1
     while f"{stem}{number}" in topology:
         number += 1
@@ -104,13 +102,13 @@ def unused(topology: Topology, stem: str) -> str:
 
 
 def next_address(topology: Topology, machine: Machine, subnet: str = "") -> str:
-    """Gives an address that no machine has: the next after the machine's own, or the eleventh of another subnet."""
+    """Return the first free address, starting at the machine's, or at host 11 if it is outside `subnet`."""
     taken = {m.address for m in topology.machines}
     if not machine.address:
         return ""
-    start = ip_address(machine.address)
-    if subnet and start not in ip_network(subnet):
-        start = ip_network(subnet)[11]
-    while str(start) in taken:
-        start += 1
-    return str(start)
+    candidate = ip_address(machine.address)
+    if subnet and candidate not in ip_network(subnet):
+        candidate = ip_network(subnet)[11]
+    while str(candidate) in taken:
+        candidate += 1
+    return str(candidate)

@@ -1,4 +1,4 @@
-"""Changes to the data centre: where Vault runs, how many replicas the chains have, their switches, spare machines."""
+"""Design changes to the data centre: Vault placement, chain replicas, switches, uplinks, memory and spares."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _SAMPLES = 20_000
 
 
 def vault_on(topology: Topology, role: str) -> Topology:
-    """Gives the topology with Vault's pods on the first masters or the first workers, as many as there are now."""
+    """Move Vault's pods to the first control-plane nodes (``masters``) or workers, keeping their number."""
     changed = topology
     machines = topology.control_plane if role == "masters" else topology.workers
     for group in topology.raft_groups:
@@ -38,14 +38,14 @@ def vault_on(topology: Topology, role: str) -> Topology:
 
 
 def chain_replicas(topology: Topology, value: str) -> Topology:
-    """Gives the topology with this many nodes of each chain, each on a machine of its own like the first one's."""
+    """Set the replica count of each chain, adding a copy of its first machine for each new replica."""
     changed = topology
     wanted = int(value)
     for workload in chains(topology):
         placed = list(workload.machines[:wanted])
         for _ in range(wanted - len(placed)):
-            like = changed.machine(workload.machines[0])
-            changed, name = another_worker(changed, like)
+            template = changed.machine(workload.machines[0])
+            changed, name = another_worker(changed, template)
             placed.append(name)
         changed = changed.with_component(
             replace(workload, machines=tuple(placed), replicas=min(wanted, len(placed)))
@@ -54,29 +54,31 @@ def chain_replicas(topology: Topology, value: str) -> Topology:
 
 
 def switches(topology: Topology, value: str) -> Topology:
-    """Gives the topology with the data centre's switch as what its machines fail by: one for all, or one for each.
+    """Model top-of-rack switches as failure domains: one per site (``shared``) or one per machine.
 
-    In the spec it is a link of the site to itself, which cuts its machines from each other; a machine behind a dead
-    switch serves nobody either. The link keeps its latency and no longer fails.
+    The spec models the switch as a link from the site to itself, whose failure only partitions the machines.
+    Here, a failed switch makes its machines unavailable. The link keeps its latency but does not fail.
     """
     changed = topology
     for site in topology.sites:
-        inside = [m.name for m in topology.machines if m.site == site.name]
-        if site.place != "datacentre" or not inside:
+        site_machines = [m.name for m in topology.machines if m.site == site.name]
+        if site.place != "datacentre" or not site_machines:
             continue
-        own = next((link for link in topology.links if link.a == link.b == site.name), None)
-        reliability = own.reliability if own is not None and own.reliability else _switch()
-        if own is not None:
-            changed = changed.with_component(replace(own, reliability=None))
-        sets = [inside] if value == "shared" else [[name] for name in inside]
-        for number, machines in enumerate(sets, 1):
+        local_link = next((link for link in topology.links if link.a == link.b == site.name), None)
+        reliability = (
+            local_link.reliability if local_link is not None and local_link.reliability else _switch()
+        )
+        if local_link is not None:
+            changed = changed.with_component(replace(local_link, reliability=None))
+        machine_sets = [site_machines] if value == "shared" else [[name] for name in site_machines]
+        for number, machines in enumerate(machine_sets, 1):
             changed = changed.with_component(
                 MachineGroup(
                     name=f"tor-{site.name}" if value == "shared" else f"tor-{site.name}-{number}",
                     technology="switch",
                     machines=tuple(machines),
                     reliability=reliability,
-                    source=own.source if own is not None else reliability.source,
+                    source=local_link.source if local_link is not None else reliability.source,
                 )
             )
     return changed
@@ -91,61 +93,68 @@ def _switch() -> Reliability:
 
 
 def uplink(topology: Topology, value: str) -> Topology:
-    """Gives the topology with every uplink of a data centre of this width; latency and failures stay."""
-    places = {site.name for site in topology.sites if site.place == "datacentre"}
+    """Set the bandwidth of every data centre uplink, keeping its latency and failure rate."""
+    data_centres = {site.name for site in topology.sites if site.place == "datacentre"}
     changed = topology
     for link in topology.links:
-        if link.a != link.b and {link.a, link.b} & places:
+        if link.a != link.b and {link.a, link.b} & data_centres:
             changed = changed.with_component(replace(link, bandwidth=parse(value, "rate")))
     return changed
 
 
 def uplink_today(topology: Topology) -> str | None:
-    """Gives the width of a data centre's widest uplink, as the spec would say it."""
-    places = {site.name for site in topology.sites if site.place == "datacentre"}
-    ways = [x.bandwidth for x in topology.links if x.a != x.b and {x.a, x.b} & places and x.bandwidth]
-    return f"{max(ways) / 1e9:g}Gbps" if ways else None
+    """Return the bandwidth of the fastest data centre uplink in spec notation, such as ``10Gbps``."""
+    data_centres = {site.name for site in topology.sites if site.place == "datacentre"}
+    bandwidths = [
+        link.bandwidth
+        for link in topology.links
+        if link.a != link.b and {link.a, link.b} & data_centres and link.bandwidth
+    ]
+    return f"{max(bandwidths) / 1e9:g}Gbps" if bandwidths else None
 
 
 def worker_memory(topology: Topology, value: str) -> Topology:
-    """Gives the topology with so many times the memory in the workers that carry chain nodes: 1.5x, 2x."""
+    """Multiply the memory of workers that run chain nodes by a factor such as ``1.5x``."""
     changed = topology
-    times = float(value.removesuffix("x"))
-    busy = {name for workload in chains(topology) for name in workload.machines}
+    factor = float(value.removesuffix("x"))
+    chain_machines = {name for workload in chains(topology) for name in workload.machines}
     for machine in topology.workers:
-        if machine.name in busy:
-            changed = changed.with_component(replace(machine, memory=times * machine.memory))
+        if machine.name in chain_machines:
+            changed = changed.with_component(replace(machine, memory=factor * machine.memory))
     return changed
 
 
 def spare_workers(topology: Topology, value: str) -> Topology:
-    """Gives the topology with idle machines, as large as the largest worker, to which a chain node can move.
+    """Add idle copies of the largest worker, to which a chain node can fail over.
 
     Notes
     -----
-    A chain node whose machine broke then waits for a person to move it and for its data to be synced anew, if that
-    is quicker than the repair and a spare is free. That none is, is Erlang's loss probability B: machines that
-    break come at the workers' rate together and hold a spare until they are repaired. The mean repair becomes
-    (1 - B) E[min(repair, takeover + resync)] + B E[repair]; the exact engine uses nothing but the mean. A pod of
-    Vault on such a worker is counted as made anew on the spare in the same time.
+    When a chain node's machine fails, an operator moves and resyncs it, provided that a spare is free and this
+    is faster than the repair. The probability that no spare is free is Erlang's loss probability B: failures
+    arrive at the workers' combined rate and occupy a spare until the repair ends.
+
+    The mean repair time becomes (1 - B) E[min(repair, takeover + resync)] + B E[repair]. The exact engine uses
+    only this mean. A Vault pod on the failed worker is assumed to be recreated on the spare in the same time.
     """
     count = int(value)
     used = [topology.machine(name) for w in chains(topology) for name in w.machines[: w.replicas]]
     hosts = [m for m in dict.fromkeys(used) if m.reliability]
     if not count or not hosts:
         return topology
-    offered = sum(m.reliability.rate * m.reliability.repair.mean for m in hosts if m.reliability)
-    none_free = erlang_loss(count, offered)
-    known = Parameters.for_topology(topology)
+    offered_load = sum(m.reliability.rate * m.reliability.repair.mean for m in hosts if m.reliability)
+    blocking_probability = erlang_loss(count, offered_load)
+    parameters = Parameters.for_topology(topology)
     changed = topology
     for workload in chains(topology):
         for name in workload.machines[: workload.replicas]:
             machine = topology.machine(name)
             if machine.reliability:
-                resync = known.distribution(f"{workload.role}.resync")
-                repair = _moved_or_mended(workload.role, machine.reliability.repair, resync, none_free)
-                shorter = replace(machine.reliability, repair=repair)
-                changed = changed.with_component(replace(machine, reliability=shorter))
+                resync = parameters.distribution(f"{workload.role}.resync")
+                repair = _moved_or_mended(
+                    workload.role, machine.reliability.repair, resync, blocking_probability
+                )
+                reliability = replace(machine.reliability, repair=repair)
+                changed = changed.with_component(replace(machine, reliability=reliability))
     largest = max(topology.workers, key=lambda m: (m.cores, m.memory))
     for _ in range(count):
         changed, _name = another_worker(changed, largest)
@@ -153,37 +162,38 @@ def spare_workers(topology: Topology, value: str) -> Topology:
 
 
 def erlang_loss(servers: int, offered: float) -> float:
-    """Gives the probability that all servers are busy (Erlang's B formula), whatever their times are distributed."""
-    lost = 1.0
+    """Return the probability that all servers are busy (Erlang B), for any service time distribution."""
+    blocking = 1.0
     for k in range(1, servers + 1):
-        lost = offered * lost / (k + offered * lost)
-    return lost
+        blocking = offered * blocking / (k + offered * blocking)
+    return blocking
 
 
 @lru_cache(maxsize=64)
 def _moved_or_mended(kind: str, repair: Distribution, resync: Distribution, none_free: float) -> Distribution:
+    """Fit a lognormal to the outage duration when a spare can take over, matching mean and variance."""
     import numpy as np
 
     row = explored()["takeover"]
     rng = np.random.default_rng([0, *kind.encode()])
-    mended = np.asarray(repair.sample(rng, _SAMPLES))
-    takeover = rng.triangular(row.low, row.mid, row.high, _SAMPLES)
-    moved = np.minimum(mended, takeover + np.asarray(resync.sample(rng, _SAMPLES)))
-    times = np.where(rng.random(_SAMPLES) < none_free, mended, moved)
-    mean = float(times.mean())
-    spread = float(times.std())
-    sigma = math.sqrt(math.log1p((spread / mean) ** 2))
+    repair_s = np.asarray(repair.sample(rng, _SAMPLES))
+    takeover_s = rng.triangular(row.low, row.mid, row.high, _SAMPLES)
+    with_spare_s = np.minimum(repair_s, takeover_s + np.asarray(resync.sample(rng, _SAMPLES)))
+    outage_s = np.where(rng.random(_SAMPLES) < none_free, repair_s, with_spare_s)
+    mean = float(outage_s.mean())
+    deviation = float(outage_s.std())
+    sigma = math.sqrt(math.log1p((deviation / mean) ** 2))
     source = f"{repair.source}; with a spare: {row.source}; {resync.source}".strip("; ")
     return Distribution.lognormal(mean / math.exp(sigma**2 / 2), sigma, source=source)
 
 
 def chains(topology: Topology) -> tuple[Workload, ...]:
-    """Gives the workloads that keep their data on one machine: the chain nodes."""
+    """Return the chain nodes, which are the workloads outside any Raft group."""
     return tuple(w for w in topology.workloads if not w.group)
 
 
 def vault_today(topology: Topology) -> str | None:
-    """Gives where Vault runs: masters, workers, or None where there is no Vault or it is spread over both."""
+    """Return ``masters`` or ``workers``; None if Vault is absent or runs on both."""
     for group in topology.raft_groups:
         if group.engine == "hashicorp":
             roles = {topology.machine(name).role for name in group.voters}

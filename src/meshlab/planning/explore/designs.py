@@ -1,4 +1,4 @@
-"""The designs: every combination of the chosen values, each a topology of its own."""
+"""Generate a topology for every combination of the chosen dimension values."""
 
 from __future__ import annotations
 
@@ -14,14 +14,15 @@ from meshlab.planning.explore.workers import rebalanced, with_count, with_size
 
 TODAY = "today"
 MOST = 1_000
-"""Designs in one exploration: beyond that nobody reads the answer."""
+"""The limit for one exploration; a larger result would be unreadable."""
 
 
 @dataclass(frozen=True)
 class Design:
-    """One way to build the cluster: what was chosen, and the topology that it comes to.
+    """One variant of the cluster: the chosen values and the resulting topology.
 
-    ``told`` is set for today's design said in full, where a dimension says more than the spec: in which way.
+    ``refinement`` is set only on the refined baseline, which is the current design modelled in more detail than
+    its spec. It describes that detail.
     """
 
     name: str
@@ -41,13 +42,15 @@ def designs(
     asked: bool = True,
     fix: WorkerChange | None = None,
 ) -> tuple[Design, ...]:
-    """Gives today's design and every combination of the values, in a fixed order, none twice.
+    """Return the current design and every distinct combination of the values, in a fixed order.
 
-    Today's is the spec, untouched: what the other commands say of it holds here too. Where the spec says less than
-    a varied dimension needs (``tor``: a switch is a link there, not what machines fail by), today's design follows
-    once more, said in full (``tor=shared``), for the others to be compared with. What cannot be built (three masters
-    of one region over three regions that have no known distances) is an error where it was `asked` for, else left out.
-    New workers go where `fix` puts them, and a size that was not `asked` for applies only to its machines.
+    The current design is the unchanged spec, so its results match those of other commands. If a varied
+    dimension adds detail that the spec lacks (``tor`` turns a link into a failure domain), a refined baseline
+    such as ``tor=shared`` comes second, and the other designs are compared with it.
+
+    An infeasible combination, such as regions without known latencies, is an error if the values are `explicit`
+    and is skipped otherwise. New workers are placed as in `fix`. A worker size that is not `explicit` applies
+    only to the machines that `fix` resizes.
     """
     count = 1
     for values in varied.values():
@@ -58,29 +61,31 @@ def designs(
             f"{count:,} combinations exceed the limit of {MOST:,} designs per search",
             "pass fewer dimensions or values to --vary",
         )
-    now = {name: DIMENSIONS[name].today(topology) or DIMENSIONS[name].values[0] for name in varied}
-    said = [name for name in varied if _says_more(name, now[name], topology)]
+    current = {name: DIMENSIONS[name].today(topology) or DIMENSIONS[name].values[0] for name in varied}
+    refining = [name for name in varied if _says_more(name, current[name], topology)]
     fix = fix or WorkerChange()
     changes = {name: dimension.change for name, dimension in DIMENSIONS.items()}
     changes["workers"] = partial(with_count, like=fix.added)
     changes["worker-size"] = partial(with_size, only=() if asked else fix.resized)
-    found = {TODAY: Design(TODAY, now, topology)}
-    if said:
-        name = ", ".join(f"{key}={now[key]}" for key in said)
-        told = "; ".join(DIMENSIONS[key].says for key in said)
-        found[name] = Design(name, now, _built(topology, now, changes), told)
+    by_name = {TODAY: Design(TODAY, current, topology)}
+    if refining:
+        name = ", ".join(f"{key}={current[key]}" for key in refining)
+        refinement = "; ".join(DIMENSIONS[key].says for key in refining)
+        by_name[name] = Design(name, current, _built(topology, current, changes), refinement)
     for combination in product(*varied.values()):
         choices = dict(zip(varied, combination, strict=True))
-        changed = [key for key, value in choices.items() if value != now[key]]
-        name = ", ".join(f"{key}={value}" for key, value in choices.items() if key in changed or key in said)
-        if not changed or name in found:
+        changed = [key for key, value in choices.items() if value != current[key]]
+        name = ", ".join(
+            f"{key}={value}" for key, value in choices.items() if key in changed or key in refining
+        )
+        if not changed or name in by_name:
             continue
         try:
-            found[name] = Design(name, choices, _built(topology, choices, changes))
+            by_name[name] = Design(name, choices, _built(topology, choices, changes))
         except InputError:
             if asked:
                 raise
-    return tuple(found.values())
+    return tuple(by_name.values())
 
 
 def _says_more(name: str, value: str, topology: Topology) -> bool:

@@ -1,4 +1,4 @@
-"""What can be varied in a design: each dimension with its values, what it is today, and how it changes a topology."""
+"""The design dimensions that can be varied, and the parsing of ``--vary``."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from meshlab.planning.explore import control_plane, data_centre, regions, worker
 
 @dataclass(frozen=True)
 class Dimension:
-    """One thing that can be chosen.
+    """One design choice.
 
-    ``today`` gives the value that a topology has (none where the dimension does not apply to it), ``change`` the
-    topology with another value. Applying today's value changes nothing, unless the dimension ``says`` more than a
-    spec does: then in which way. With `accepts`, any value that passes it is valid, and `values` are examples.
+    ``today`` returns a topology's current value, or None if the dimension does not apply. ``change`` applies a
+    value. Applying the current value changes nothing, unless the dimension adds detail to the spec; ``says``
+    then describes that detail. With `accepts`, any value that passes it is valid, and `values` are examples.
     """
 
     name: str
@@ -53,7 +53,7 @@ def _replicas_today(topology: Topology) -> str | None:
 
 
 def _switches_today(topology: Topology) -> str | None:
-    """One switch for the site, unless the spec already says what its machines fail by."""
+    """Return ``shared`` for a data centre, unless the spec already defines switch groups."""
     if any(group.technology == "switch" for group in topology.of(MachineGroup)):
         return None
     return "shared" if any(site.place == "datacentre" for site in topology.sites) else None
@@ -65,7 +65,7 @@ def _disk_today(topology: Topology) -> str | None:
 
 
 def _spares_today(topology: Topology) -> str | None:
-    """Workers that nothing runs on."""
+    """Return the number of idle workers, or None if there are no chain nodes."""
     if not data_centre.chains(topology):
         return None
     busy = {name for w in topology.workloads for name in w.machines}
@@ -151,27 +151,27 @@ DIMENSIONS = {
         ),
     )
 }
-"""In the order in which they are applied: machines first, then what is decided over all of them."""
+"""In order of application: changes to machines come before changes that depend on all machines."""
 
 
 _DEFAULT = {"spare-workers": 2, "uplink": 0, "worker-memory": 0}
-"""How many of a dimension's values the default set tries, where not all; where none, a rejection names it."""
+"""Limits on the number of values tried by default. A dimension with 0 is suggested in rejection messages."""
 
 
 def dimensions(topology: Topology, varied: Iterable[str] = ()) -> dict[str, tuple[str, ...]]:
-    """Gives the dimensions to vary with their values, from ``NAME=VALUE,VALUE`` words; all that apply if none is given.
+    """Parse ``NAME=VALUE,VALUE`` arguments into the values to try. With no arguments, return the default set.
 
     Raises
     ------
     InputError
-        A dimension or value that there is not, with the nearest that there is; or one that does not apply.
+        A dimension or value is unknown, or a dimension does not apply to the topology.
     """
     chosen: dict[str, tuple[str, ...]] = {}
     problems: list[Problem] = []
-    for word in varied:
-        name, found = _read(word, problems)
+    for argument in varied:
+        name, requested = _read(argument, problems)
         if name:
-            chosen[name] = tuple(dict.fromkeys((*chosen.get(name, ()), *found)))
+            chosen[name] = tuple(dict.fromkeys((*chosen.get(name, ()), *requested)))
     for name in chosen:
         if DIMENSIONS[name].today(topology) is None:
             hint = "omit this dimension from --vary"
@@ -183,9 +183,9 @@ def dimensions(topology: Topology, varied: Iterable[str] = ()) -> dict[str, tupl
     if chosen:
         return {name: chosen[name] for name in DIMENSIONS if name in chosen}
     return {
-        name: _values(d, topology)[: _DEFAULT.get(name)]
-        for name, d in DIMENSIONS.items()
-        if _DEFAULT.get(name) != 0 and _applies(d, topology)
+        name: _values(dimension, topology)[: _DEFAULT.get(name)]
+        for name, dimension in DIMENSIONS.items()
+        if _DEFAULT.get(name) != 0 and _applies(dimension, topology)
     }
 
 
@@ -200,34 +200,34 @@ def _values(dimension: Dimension, topology: Topology) -> tuple[str, ...]:
 
 
 def _read(word: str, problems: list[Problem]) -> tuple[str, tuple[str, ...]]:
-    where = f"--vary {word}"
-    name, sign, values = word.partition("=")
+    location = f"--vary {word}"
+    name, separator, values = word.partition("=")
     if name not in DIMENSIONS:
-        near = get_close_matches(name, DIMENSIONS, n=1)
-        hint = f"did you mean {near[0]!r}?" if near else f"choose from {', '.join(DIMENSIONS)}"
-        problems.append(Problem(where, 0, 0, f"unknown dimension {name!r}", hint))
+        suggestions = get_close_matches(name, DIMENSIONS, n=1)
+        hint = f"did you mean {suggestions[0]!r}?" if suggestions else f"choose from {', '.join(DIMENSIONS)}"
+        problems.append(Problem(location, 0, 0, f"unknown dimension {name!r}", hint))
         return "", ()
-    known = DIMENSIONS[name].values
-    found = tuple(value.strip() for value in values.split(",") if value.strip())
-    if not sign or not found:
-        problems.append(Problem(where, 0, 0, "no values given", f"use {name}={','.join(known)}"))
+    valid = DIMENSIONS[name].values
+    requested = tuple(value.strip() for value in values.split(",") if value.strip())
+    if not separator or not requested:
+        problems.append(Problem(location, 0, 0, "no values given", f"use {name}={','.join(valid)}"))
         return "", ()
     if accepts := DIMENSIONS[name].accepts:
-        hint = f"give the {DIMENSIONS[name].meaning}: {name}={','.join(known)}"
+        hint = f"give the {DIMENSIONS[name].meaning}: {name}={','.join(valid)}"
         problems += [
-            Problem(where, 0, 0, f"invalid {name} value {v!r}", hint) for v in found if not accepts(v)
+            Problem(location, 0, 0, f"invalid {name} value {v!r}", hint) for v in requested if not accepts(v)
         ]
-        return name, tuple(filter(accepts, found))
-    for value in found:
-        if value not in known:
-            near = get_close_matches(value, known, n=1)
-            hint = f"did you mean {near[0]!r}?" if near else f"choose from {', '.join(known)}"
-            problems.append(Problem(where, 0, 0, f"unknown {name} value {value!r}", hint))
-    return name, tuple(value for value in found if value in known)
+        return name, tuple(filter(accepts, requested))
+    for value in requested:
+        if value not in valid:
+            suggestions = get_close_matches(value, valid, n=1)
+            hint = f"did you mean {suggestions[0]!r}?" if suggestions else f"choose from {', '.join(valid)}"
+            problems.append(Problem(location, 0, 0, f"unknown {name} value {value!r}", hint))
+    return name, tuple(value for value in requested if value in valid)
 
 
 def _applies(dimension: Dimension, topology: Topology) -> bool:
-    """Whether the default set varies it: there is something to change, and the place that it needs."""
+    """Return whether the topology has this dimension and supports all its standard values."""
     if dimension.today(topology) is None or (dimension.accepts and not topology.applications):
         return False
     try:

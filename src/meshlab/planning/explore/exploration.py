@@ -1,4 +1,4 @@
-"""Every design measured, judged and compared: the answer to "what if we built it otherwise?"."""
+"""Run an exploration: measure each design, check its constraints, find the Pareto front and recommend one."""
 
 from __future__ import annotations
 
@@ -24,9 +24,11 @@ from meshlab.planning.sampling import WORLDS
 
 @dataclass(frozen=True)
 class Explored:
-    """One design with its numbers and the verdict on it; ``dominated_by`` names a design on the front.
+    """A design with its metrics and its outcome.
 
-    ``missed`` has every constraint that it misses, the one that rejects it first.
+    ``missed`` lists the violated constraints, starting with the one that rejects it. ``front`` is true on the
+    Pareto front; ``dominated_by`` names a better design on the front. ``worst`` is the service with the most
+    downtime.
     """
 
     design: Design
@@ -38,54 +40,55 @@ class Explored:
 
     @property
     def rejected(self) -> Rejected | None:
-        """Why it is out; none when it keeps to everything."""
+        """The violation that rejects the design, or None."""
         return self.missed[0] if self.missed else None
 
     def to_dict(self, horizon: float) -> dict[str, Any]:
-        """Gives the design as plain data; times that never come are null."""
+        """Return JSON-compatible data; infinite times become None."""
         import numpy as np
 
-        m = self.measures
-        low, mid, high = (_finite(m.exhaustion_quantile(p)) for p in (0.1, 0.5, 0.9))
+        metrics = self.measures
+        low, mid, high = (_finite(metrics.exhaustion_quantile(p)) for p in (0.1, 0.5, 0.9))
         return {
             "name": self.design.name,
             "choices": self.design.choices,
             "availability": {
                 name: {
-                    "availability": 1 - one.point,
-                    "downtime_min_per_year": one.point * MINUTES_PER_YEAR,
+                    "availability": 1 - entry.point,
+                    "downtime_min_per_year": entry.point * MINUTES_PER_YEAR,
                     "interval_min_per_year": [
-                        float(x) * MINUTES_PER_YEAR for x in np.quantile(one.worlds, [0.05, 0.95])
+                        float(x) * MINUTES_PER_YEAR for x in np.quantile(entry.worlds, [0.05, 0.95])
                     ],
                 }
-                for name, one in m.downtime.items()
+                for name, entry in metrics.downtime.items()
             },
             "worst_service": self.worst,
-            "latency_p99_s": {kind: _waiting(one) for kind, one in m.latency.items()},
+            "latency_p99_s": {kind: _waiting(entry) for kind, entry in metrics.latency.items()},
             "exhausted_after_months": {
                 "p10": low,
                 "p50": mid,
                 "p90": high,
-                "within_horizon": m.exhausted_within(horizon),
-                "first": m.first_exhausted,
+                "within_horizon": metrics.exhausted_within(horizon),
+                "first": metrics.first_exhausted,
             },
             "cost_per_month": {
-                name: m.cost_quantile(p) for name, p in (("p05", 0.05), ("p50", 0.5), ("p95", 0.95))
+                name: metrics.cost_quantile(p) for name, p in (("p05", 0.05), ("p50", 0.5), ("p95", 0.95))
             },
-            "without_a_price": list(m.unpriced),
+            "without_a_price": list(metrics.unpriced),
             "front": self.front,
             "dominated_by": self.dominated_by,
             "rejected": self.rejected.to_dict() if self.rejected else None,
-            "missed": [one.constraint for one in self.missed],
+            "missed": [entry.constraint for entry in self.missed],
         }
 
 
 @dataclass(frozen=True)
 class Exploration:
-    """All designs, today's first, and what to do. `services` are those that the choices change.
+    """All evaluated designs, starting with the current one, and the recommendation.
 
-    ``load`` is how many requests of each kind a second the latencies are under; 0 is at rest. Today's design has the
-    numbers that the other commands give it; the others have those, and what they differ by in the same worlds.
+    `services` are the services whose downtime is compared. ``load`` is the rate per second of each request
+    type; 0 means idle. The current design's results match those of other commands. Other designs add their
+    paired sample differences to those results.
     """
 
     designs: tuple[Explored, ...]
@@ -98,25 +101,25 @@ class Exploration:
 
     @property
     def today(self) -> Explored:
-        return next(one for one in self.designs if one.design.is_today)
+        return next(candidate for candidate in self.designs if candidate.design.is_today)
 
     @property
     def base(self) -> Explored:
-        """What the others are compared with: today's design, said in full where a dimension says more than its spec."""
-        return next((one for one in self.designs if one.design.told), self.today)
+        """The baseline for comparisons: the refined current design if there is one, otherwise the current design."""
+        return next((candidate for candidate in self.designs if candidate.design.told), self.today)
 
     def __getitem__(self, name: str) -> Explored:
-        return next(one for one in self.designs if one.design.name == name)
+        return next(candidate for candidate in self.designs if candidate.design.name == name)
 
     def to_dict(self) -> dict[str, Any]:
-        asked = asdict(self.limits)
-        asked["budget"] = _finite(asked["budget"])
+        constraints = asdict(self.limits)
+        constraints["budget"] = _finite(constraints["budget"])
         return {
             "n_plus_one": self.sizing and self.sizing.to_dict(),
-            "designs": [one.to_dict(self.limits.horizon) for one in self.designs],
+            "designs": [design.to_dict(self.limits.horizon) for design in self.designs],
             "compared_services": list(self.services),
             "compared_with": self.base.design.name,
-            "limits": asked,
+            "limits": constraints,
             "load_per_s": self.load,
             "recommendation": self.recommendation.to_dict(),
             "method": self.method,
@@ -136,41 +139,41 @@ def explore(
     day: date | None = None,
     progress: Progress | None = None,
 ) -> Exploration:
-    """Measures and compares the designs that a topology could be changed into.
+    """Measure and compare variants of a topology.
 
     Parameters
     ----------
     varied
-        ``NAME=VALUE,VALUE`` words; all dimensions that apply when empty, with what today's design runs out of.
+        ``NAME=VALUE,VALUE`` arguments. By default, all applicable dimensions, plus one for a resource that runs out.
     asked
-        What every design must keep to; :class:`Limits` has the defaults.
+        Constraints that every design must meet; :class:`Limits` has the defaults.
     load
-        Requests of each kind a second, one kind at a time, at which the p99 is taken; a design that cannot carry them
-        is rejected. 0 is at rest.
+        Requests per second at which p99 latency is measured, one request type at a time; 0 means idle.
+        Designs that cannot sustain the load are rejected.
     service
-        Compare by this service's downtime alone instead of every service's that the choices change.
+        Compare only this service's downtime, instead of that of every affected service.
     samples, seed
-        Worlds of latency, growth and prices in which designs are compared; the same seed gives the same bits.
+        Sample count and seed for comparing latency, growth and prices.
     worlds
-        Those of today's own numbers, on top of which the differences are shown: the plan's.
+        Sample count for the current design's results, to which differences are added. The default matches the plan.
     day
-        The day of the answer, to which sizes have grown since they were read; today where none is given.
+        Date to which data sizes are projected (default: today).
     progress
-        Called before each design with how many are done, how many there are, and its name.
+        Called before each design with the number completed, the total and the design's name.
 
     Raises
     ------
     InputError
-        A dimension or value that there is not; a load that is none; a limit on a kind of request that nothing answers;
-        a machine that can never join.
+        A dimension, value or load is invalid, a latency limit names a request type that the cluster does not serve,
+        or a machine cannot reach the control plane.
     UnknownComponent
         There is no such service.
 
     Examples
     --------
     >>> from meshlab.model.spec import reference
-    >>> found = explore(reference(), ["spare-workers=0,1"], samples=500)
-    >>> [one.design.name for one in found.designs]
+    >>> exploration = explore(reference(), ["spare-workers=0,1"], samples=500)
+    >>> [candidate.design.name for candidate in exploration.designs]
     ['today', 'spare-workers=1']
     """
     asked = asked or Limits()
@@ -181,58 +184,64 @@ def explore(
             "for example --load 200",
         )
     _answerable(topology, service)
-    if apart := [machine.name for machine in topology.machines if stranded(topology, machine)]:
-        message = f"cannot compare designs: {apart[0]} cannot reach any control-plane node"
+    if unreachable := [machine.name for machine in topology.machines if stranded(topology, machine)]:
+        message = f"cannot compare designs: {unreachable[0]} cannot reach any control-plane node"
         raise InputError.single(topology.origin, message, "run `meshlab review` to see how to connect it")
     day = day or today()
     measure = Measurer(samples, seed, load, day, topology)
-    few = measure(topology)
-    own = Measurer(worlds, seed, load, day, topology).own(topology, few.downtime)
-    words = tuple(varied)
-    choices = dimensions(topology, words) if words else {}
+    coarse = measure(topology)
+    precise = Measurer(worlds, seed, load, day, topology).own(topology, coarse.downtime)
+    arguments = tuple(varied)
+    choices = dimensions(topology, arguments) if arguments else {}
     horizon = round(asked.horizon * DAYS_PER_MONTH * 86_400)
     sizing = size_workers(topology, horizon=horizon, day=day, seed=seed)
-    fix = next(
-        (one for one in sizing.options if not words or one.size in choices.get("worker-size", ("1x",))), None
-    )
-    choices = choices or _default(topology, own, asked, fix)
-    if not words and "tor" in choices and measure.unpriced(switches(topology, "shared")) != own.unpriced:
+    sizes = choices.get("worker-size", ("1x",))
+    fix = next((option for option in sizing.options if not arguments or option.size in sizes), None)
+    choices = choices or _default(topology, precise, asked, fix)
+    if (
+        not arguments
+        and "tor" in choices
+        and measure.unpriced(switches(topology, "shared")) != precise.unpriced
+    ):
         del choices["tor"]  # every variant would include the unpriced switch and be rejected for it
-    chosen = designs(topology, choices, asked=bool(words), fix=fix)
+    chosen = designs(topology, choices, asked=bool(arguments), fix=fix)
     steps = Steps(len(chosen), progress)
     measured: list[Measures] = []
-    shift = Shift(own, few)
+    shift = Shift(precise, coarse)
     for design in chosen:
         steps.begin(design.name)
-        one = shown_from(shift, few if design.is_today else measure(design.topology))
-        measured.append(
-            replace(one, unpriced={**one.unpriced, **unbilled(topology, design.topology, measure.prices)})
-        )
+        metrics = shown_from(shift, coarse if design.is_today else measure(design.topology))
+        unpriced = {**metrics.unpriced, **unbilled(topology, design.topology, measure.prices)}
+        measured.append(replace(metrics, unpriced=unpriced))
         _answered(measured[-1], asked)
     steps.end()
-    base = next((i for i, design in enumerate(chosen) if design.told), 0)
-    services = _compared(measured[base:], service)
-    if fix:  # what N+1 requires is not rejected for lack of a price
+    baseline_index = next((i for i, design in enumerate(chosen) if design.told), 0)
+    services = _compared(measured[baseline_index:], service)
+    if fix:  # a change needed for N+1 is not rejected for lack of a price
         fixed = fix.apply(topology)
         required = {**measure.unpriced(fixed), **unbilled(topology, fixed, measure.prices)}
-        own = replace(own, unpriced={**own.unpriced, **required})
-    misses = [
-        (*missed(d.topology, m, asked, own, day), *sizing.missed_by(d.topology))
+        precise = replace(precise, unpriced={**precise.unpriced, **required})
+    violations = [
+        (*missed(d.topology, m, asked, precise, day), *sizing.missed_by(d.topology))
         for d, m in zip(chosen, measured, strict=True)
     ]
-    front, by = _compare(chosen, measured, misses, services, base)
-    found = tuple(
-        Explored(d, m, them, on, name, max(services, key=lambda s: (m.downtime[s].point, s), default=""))
-        for d, m, them, on, name in zip(chosen, measured, misses, front, by, strict=True)
+    front, dominated_by = _compare(chosen, measured, violations, services, baseline_index)
+    evaluated = tuple(
+        Explored(
+            d, m, violated, on_front, name, max(services, key=lambda s: (m.downtime[s].point, s), default="")
+        )
+        for d, m, violated, on_front, name in zip(
+            chosen, measured, violations, front, dominated_by, strict=True
+        )
     )
-    advice = recommend(chosen, measured, misses, front, services, asked)
+    recommendation = recommend(chosen, measured, violations, front, services, asked)
     method = (
         f"exact availability; {samples} samples of latency, growth and prices shared by all designs, seed {seed}; "
         f"differences are added to the current design's results from {worlds} samples"
     )
     if load:
         method += f"; p99 at {load:g} requests per second, one request type at a time"
-    return Exploration(found, services, asked, advice, method, load, sizing)
+    return Exploration(evaluated, services, asked, recommendation, method, load, sizing)
 
 
 def _compare(
@@ -242,30 +251,30 @@ def _compare(
     services: Sequence[str],
     base: int,
 ) -> tuple[list[bool], list[str | None]]:
-    """Gives which designs are on the front, and for each other one a design on it that beats it.
+    """Return, for each design, whether it is on the Pareto front and which design on the front dominates it.
 
-    Where today's design is said in full, that stands for it: the spec as it is says less than the others.
+    The current design takes the result of the refined baseline, if any, because its spec is less detailed.
     """
-    kept = [i for i, them in enumerate(misses) if not them and i >= base]
+    feasible = [i for i, violated in enumerate(misses) if not violated and i >= base]
     points = objectives(measured, services)
     front = [False] * len(chosen)
-    by = cast("list[str | None]", [None] * len(chosen))
-    for i, over in zip(kept, dominators([points[i] for i in kept]), strict=True):
-        front[i] = over is None
-        by[i] = None if over is None else chosen[kept[over]].name
+    dominated_by = cast("list[str | None]", [None] * len(chosen))
+    for i, dominator in zip(feasible, dominators([points[i] for i in feasible]), strict=True):
+        front[i] = dominator is None
+        dominated_by[i] = None if dominator is None else chosen[feasible[dominator]].name
     if base and not misses[0]:
-        front[0], by[0] = front[base], by[base]
-    return front, by
+        front[0], dominated_by[0] = front[base], dominated_by[base]
+    return front, dominated_by
 
 
 def _default(
     topology: Topology, own: Measures, asked: Limits, fix: WorkerChange | None
 ) -> dict[str, tuple[str, ...]]:
-    """Gives all dimensions that apply, and one that the default set leaves out where today's design needs it."""
+    """Return the default dimensions, plus any that the current design needs to fix a capacity shortfall."""
     choices = dimensions(topology)
-    more = remedy(own, asked)
-    if more and DIMENSIONS[more.partition("=")[0]].today(topology):
-        choices |= dimensions(topology, [more])
+    suggestion = remedy(own, asked)
+    if suggestion and DIMENSIONS[suggestion.partition("=")[0]].today(topology):
+        choices |= dimensions(topology, [suggestion])
     if fix and fix.added:
         choices["workers"] = (str(len(topology.workers)), str(len(topology.workers) + len(fix.added)))
     if fix and fix.resized and topology.applications:
@@ -274,24 +283,25 @@ def _default(
 
 
 def _answerable(topology: Topology, service: str) -> None:
-    """Refuses a service that there is not, before anything is measured."""
     names = topology.service_names
     if service and service not in names:
         raise UnknownComponent(service, names, "service")
 
 
 def _answered(measures: Measures, asked: Limits) -> None:
-    """Refuses a limit on a kind of request that nothing in the design answers."""
+    """Reject a latency limit for a request type that the design does not serve."""
     for kind in asked.latency:
         if kind not in measures.latency:
-            there = ", ".join(measures.latency) or "none"
+            available = ", ".join(measures.latency) or "none"
             raise InputError.single(
-                f"--max-latency {kind}", "the cluster does not serve this request type", f"available: {there}"
+                f"--max-latency {kind}",
+                "the cluster does not serve this request type",
+                f"available: {available}",
             )
 
 
 def _compared(measured: Sequence[Measures], service: str) -> tuple[str, ...]:
-    """Gives the services whose downtime differs between the designs; those that no choice changes compare nothing."""
+    """Return `service` if given, else the services whose downtime varies between designs, else all."""
     names = list(measured[0].downtime)
     if service:
         return (service,)
@@ -300,11 +310,11 @@ def _compared(measured: Sequence[Measures], service: str) -> tuple[str, ...]:
 
 
 def _waiting(one: Waiting) -> dict[str, Any]:
-    """A p99 at rest, or under load with what the way carries; what cannot carry it has none."""
-    found: dict[str, Any] = {"value": _finite(one.p99), "low": _finite(one.low), "high": _finite(one.high)}
+    """Return a p99 (None if saturated) and, under load, the maximum request rate."""
+    data: dict[str, Any] = {"value": _finite(one.p99), "low": _finite(one.low), "high": _finite(one.high)}
     if one.load:
-        found |= {"at_most_per_s": _finite(one.most), "saturated": one.saturated}
-    return found
+        data |= {"at_most_per_s": _finite(one.most), "saturated": one.saturated}
+    return data
 
 
 def _finite(value: float) -> float | None:

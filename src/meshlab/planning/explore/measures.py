@@ -1,4 +1,4 @@
-"""One design measured: availability, p99 latencies, time to exhaustion, cost; the worlds are kept for differences."""
+"""Measure a design's downtime, p99 latency, time to exhaustion and cost, retaining samples for paired comparison."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ LATENCIES = ("api-write", "vault-write", "etcd-put")
 """The kinds of requests whose 99th percentile is compared."""
 DAYS_PER_MONTH = 30.4375
 BLOCKS = 20
-"""Parts of the latency worlds, for the interval of a difference between two designs."""
+"""Latency samples are split into this many batches to estimate the interval of a difference between designs."""
 
 
 @dataclass(frozen=True)
 class Downtime:
-    """A service's share of time down: exact at the spec's rates, and in worlds in which the rates vary."""
+    """A service's unavailability: exact at the spec's failure rates (`point`), and for sampled rates."""
 
     point: float
     worlds: Samples
@@ -42,10 +42,11 @@ class Downtime:
 
 @dataclass(frozen=True)
 class Waiting:
-    """A kind of request: its p99 in seconds with its 95 % interval, and the p99 of each block of worlds.
+    """The p99 latency of one request type in seconds, with its 95 % interval.
 
-    All of them at `load` requests a second, of which the way carries at most `most`; beyond that they are infinite
-    and ``saturated`` names the first station on the way that cannot keep up.
+    `blocks` holds the p99 of each sample batch. Latency is measured at `load` requests per second. Above the
+    maximum rate, `most`, it is infinite, and ``saturated`` names the first stage of the request path that
+    cannot keep up.
     """
 
     p99: float
@@ -59,11 +60,12 @@ class Waiting:
 
 @dataclass(frozen=True)
 class Measures:
-    """Everything that designs are compared by. `exhausted` in months and `cost` in USD a month, world by world.
+    """The metrics by which designs are compared.
 
-    The worlds are for differences. Where they are fewer than the plan's, ``shift`` moves what is shown by as much as
-    today's design is off in them (`shown_from`): today's numbers are then the plan's own. ``unpriced`` says what has
-    no price, and how many there are of it: the cost is at least the rest.
+    `exhausted` holds samples of the months until a resource runs out, and `cost` samples in USD per month.
+    Designs are compared on fewer samples than the plan uses, so ``correction`` aligns the reported values with
+    the plan (see `apply_correction`). ``unpriced`` counts items without a price, which make the cost a lower
+    bound.
     """
 
     downtime: dict[str, Downtime]
@@ -79,68 +81,68 @@ class Measures:
         return self.cost_quantile(0.5)
 
     def cost_quantile(self, p: float) -> float:
-        """Gives the USD a month that are not exceeded with this probability."""
+        """Return a quantile of the cost in USD per month."""
         import numpy as np
 
         return float(np.quantile(self.cost, p)) + (self.shift.cost(p) if self.shift else 0.0)
 
     def exhaustion_quantile(self, p: float) -> float:
-        """Gives the months after which the first resource is used up with this probability; infinite for never."""
+        """Return a quantile of the months until the first resource runs out; infinity means never."""
         import numpy as np
 
-        found = float(np.quantile(self.exhausted, p, method="lower"))
-        return max(0.0, found + self.shift.months(p)) if self.shift else found
+        months = float(np.quantile(self.exhausted, p, method="lower"))
+        return max(0.0, months + self.shift.months(p)) if self.shift else months
 
     def exhausted_within(self, months: float) -> float:
-        """Gives the probability that something is used up within so many months."""
+        """Return the probability that any resource runs out within `months`."""
         import numpy as np
 
-        found = float(np.mean(self.exhausted <= months))
-        return min(1.0, max(0.0, found + self.shift.within(months))) if self.shift else found
+        probability = float(np.mean(self.exhausted <= months))
+        return min(1.0, max(0.0, probability + self.shift.within(months))) if self.shift else probability
 
 
 @dataclass(frozen=True)
 class Shift:
-    """How far today's design is off in the few worlds that designs are compared in: its own numbers less those."""
+    """The difference between the current design's `precise` (many samples) and `coarse` (few samples) metrics."""
 
     own: Measures
     few: Measures
     _kept: dict[tuple[str, float], float] = field(default_factory=dict, compare=False, repr=False)
 
     def cost(self, p: float) -> float:
-        return self._once("cost", p, lambda one: one.cost_quantile(p))
+        return self._once("cost", p, lambda metrics: metrics.cost_quantile(p))
 
     def months(self, p: float) -> float:
-        return self._once("months", p, lambda one: one.exhaustion_quantile(p))
+        return self._once("months", p, lambda metrics: metrics.exhaustion_quantile(p))
 
     def within(self, months: float) -> float:
-        return self._once("within", months, lambda one: one.exhausted_within(months))
+        return self._once("within", months, lambda metrics: metrics.exhausted_within(months))
 
     def _once(self, what: str, at: float, of: Callable[[Measures], float]) -> float:
-        """None where today's design is never out of anything: there is no difference to never."""
+        """Return the cached difference of a statistic, or 0 if either value is infinite."""
         if (what, at) not in self._kept:
-            own = of(self.own)
-            few = of(self.few)
-            known = own < float("inf") and few < float("inf")
-            self._kept[what, at] = own - few if known else 0.0
+            precise = of(self.own)
+            coarse = of(self.few)
+            is_finite = precise < float("inf") and coarse < float("inf")
+            self._kept[what, at] = precise - coarse if is_finite else 0.0
         return self._kept[what, at]
 
 
 def shown_from(shift: Shift, one: Measures) -> Measures:
-    """Gives a design as it is shown: its difference to today's in the few worlds, on top of today's own numbers."""
-    own = shift.own
-    few = shift.few
+    """Return metrics that add a design's sampled differences to the current design's precise results."""
+    precise = shift.own
+    coarse = shift.few
     latency = {
-        kind: _moved(waiting, own.latency[kind], few.latency[kind])
-        if kind in own.latency and kind in few.latency
-        else waiting
-        for kind, waiting in one.latency.items()
+        kind: _moved(tail, precise.latency[kind], coarse.latency[kind])
+        if kind in precise.latency and kind in coarse.latency
+        else tail
+        for kind, tail in one.latency.items()
     }
     return replace(one, latency=latency, shift=shift)
 
 
 def _moved(one: Waiting, own: Waiting, few: Waiting) -> Waiting:
-    """A p99 is no shorter than nothing; where one is infinite, nothing is known that could be added."""
+    """Apply the correction, clamped at zero. Skip it if any of the three latencies is saturated."""
     if one.saturated or own.saturated or few.saturated:
         return one
     p99, low, high = (
@@ -151,18 +153,18 @@ def _moved(one: Waiting, own: Waiting, few: Waiting) -> Waiting:
 
 
 class Measurer:
-    """Measures designs on common random numbers; what two designs share is computed once.
+    """Measures designs using common random numbers, caching results that designs share.
 
     Parameters
     ----------
     samples
-        Worlds for latency, growth and prices; rates of failure have their own number (`availability.rates`).
+        Sample count for latency, growth and prices. Failure rates use the count in `availability.rates`.
     seed
-        The same seed gives the same bits, in whatever order designs are measured.
+        Random seed. Results do not depend on the order in which designs are measured.
     load
-        Requests of each kind a second, one kind at a time, Poisson; 0 is at rest.
+        Poisson arrival rate per second, for one request type at a time; 0 means idle.
     day
-        The day of the answer; today where none is given.
+        Reference date (default: today).
     topology
         The design whose price and growth tables apply.
     """
@@ -184,11 +186,11 @@ class Measurer:
         self._waiting: dict[tuple[object, ...], dict[str, Waiting]] = {}
 
     def __call__(self, topology: Topology) -> Measures:
-        """Measures a design to be compared: in it a spare asks for nothing, so it slows nobody."""
+        """Measure a design for comparison. Spare workers send no requests, so they do not affect latency."""
         return self._measured(topology, _busy(topology), self._downtime(topology))
 
     def own(self, topology: Topology, downtime: dict[str, Downtime]) -> Measures:
-        """Measures a design as the other commands do, where every machine asks; its downtime needs no worlds."""
+        """Measure a design as other commands do, with requests from every machine, reusing a known `downtime`."""
         return self._measured(topology, topology, downtime)
 
     def unpriced(self, topology: Topology) -> Mapping[str, float]:
@@ -214,29 +216,29 @@ class Measurer:
         from meshlab.availability.exact.exact import service_diagrams
 
         point = steady(rates(topology))
-        worlds = sampled(topology, seed=self.seed)
-        found = {}
+        samples = sampled(topology, seed=self.seed)
+        downtime = {}
         for name, formula in structure(topology).items():
             diagrams = service_diagrams(formula)
             key = tuple((event, point.get(event, 0.0)) for event in diagrams.events)
-            kept = self._compiled.get(formula)
-            if kept is None or kept[0] != key:
-                count = next((w.size for w in worlds.values()), 1)
-                q = np.zeros((len(diagrams.events), 1 + count))
+            cached = self._compiled.get(formula)
+            if cached is None or cached[0] != key:
+                count = next((values.size for values in samples.values()), 1)
+                unavailability = np.zeros((len(diagrams.events), 1 + count))
                 for i, event in enumerate(diagrams.events):
-                    if event in worlds:
-                        q[i, 0], q[i, 1:] = point[event], worlds[event]
-                down = probabilities(diagrams, q)
-                kept = key, Downtime(float(down[0]), down[1:])
-                self._compiled[formula] = kept
-            found[name] = kept[1]
-        return found
+                    if event in samples:
+                        unavailability[i, 0], unavailability[i, 1:] = point[event], samples[event]
+                down = probabilities(diagrams, unavailability)
+                cached = key, Downtime(float(down[0]), down[1:])
+                self._compiled[formula] = cached
+            downtime[name] = cached[1]
+        return downtime
 
     def _latency(self, topology: Topology) -> dict[str, Waiting]:
         key = _without_failures(topology)
         if key not in self._waiting:
             self._waiting[key] = {
-                kind: one for kind in LATENCIES if (one := self._wait(topology, kind)) is not None
+                kind: latency for kind in LATENCIES if (latency := self._wait(topology, kind)) is not None
             }
         return self._waiting[key]
 
@@ -250,16 +252,15 @@ class Measurer:
         except NoSuchRequest:
             return None
         if path.saturated:
-            never = np.full(BLOCKS, np.inf)
-            return Waiting(np.inf, np.inf, np.inf, never, self.load, path.most, path.saturated)
-        found: Latency = latency_of(kind, self.load, path.hops, most=path.most, saturated="", method="")
+            infinite = np.full(BLOCKS, np.inf)
+            return Waiting(np.inf, np.inf, np.inf, infinite, self.load, path.most, path.saturated)
+        latency: Latency = latency_of(kind, self.load, path.hops, most=path.most, saturated="", method="")
         total = np.sum([hop.seconds for hop in path.hops], axis=0)
-        blocks = np.array([np.quantile(part, 0.99) for part in np.array_split(total, BLOCKS)])
-        return Waiting(found.p99.value, found.p99.low, found.p99.high, blocks, self.load, path.most)
+        batch_p99s = np.array([np.quantile(batch, 0.99) for batch in np.array_split(total, BLOCKS)])
+        return Waiting(latency.p99.value, latency.p99.low, latency.p99.high, batch_p99s, self.load, path.most)
 
 
 def _busy(topology: Topology) -> Topology:
-    """Leaves out workers on which nothing runs."""
     if topology.applications:
         return topology
     used = {name for w in topology.workloads for name in w.machines}
@@ -268,7 +269,7 @@ def _busy(topology: Topology) -> Topology:
 
 
 def _without_failures(topology: Topology) -> tuple[object, ...]:
-    """What latency depends on: two designs that differ in failures only take the same time."""
+    """Return a cache key that ignores reliability, since latency does not depend on it."""
     return tuple(
         replace(component, reliability=None)
         for component in topology

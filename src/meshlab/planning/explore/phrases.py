@@ -1,4 +1,4 @@
-"""A design's choices as a person would say them: "one spare worker" for ``spare-workers=1``."""
+"""Describe a design's choices in plain English, such as "one spare worker" for ``spare-workers=1``."""
 
 from __future__ import annotations
 
@@ -33,10 +33,10 @@ _PHRASES: dict[str, Callable[[str], str]] = {
 
 
 def phrase(found: Exploration, one: Explored) -> str:
-    """Gives what a design changes of today's, in words, with its options in brackets; today's is "as it is"."""
-    now = found.base.design.choices
-    changed = {name: value for name, value in one.design.choices.items() if now[name] != value}
+    """Describe how a design differs from the current one, with the ``--vary`` values in parentheses."""
+    current = found.base.design.choices
+    changed = {name: value for name, value in one.design.choices.items() if current[name] != value}
     if not changed:
         return "the current design"
-    said = ", ".join(_PHRASES[name](value) for name, value in changed.items())
-    return f"{said} ({', '.join(f'{name}={value}' for name, value in changed.items())})"
+    description = ", ".join(_PHRASES[name](value) for name, value in changed.items())
+    return f"{description} ({', '.join(f'{name}={value}' for name, value in changed.items())})"

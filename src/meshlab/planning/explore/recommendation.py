@@ -1,4 +1,4 @@
-"""What to do: the design that buys most for its money, what it buys over today, how sure that is, and why no other."""
+"""Choose the most cost-effective design, quantify its benefit and explain why alternatives were not chosen."""
 
 from __future__ import annotations
 
@@ -17,20 +17,31 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 SURE = 0.95
-"""The share of worlds in which a design must have less downtime than today's to be recommended for that."""
+"""The fraction of samples in which a design must reduce downtime to be recommended for that reason."""
 _T_95 = 2.093
 """Student's t, 19 degrees of freedom, two-sided 95 %."""
 MATERIAL = 1.0
-"""Service-minutes a year below which nobody pays for less downtime."""
+"""The smallest yearly downtime reduction, summed over services, that is worth paying for."""
 SLOWER = 1.1
-"""A p99 that grows by more than this factor is a loss that somebody has to agree to."""
+"""A p99 that grows by more than this factor is a regression, which the user must accept explicitly."""
 
 
 @dataclass(frozen=True)
 class Option:
-    """One design over today: minutes a year less downtime per service, seconds of p99, months, USD a month more.
+    """The differences between a design and the baseline.
 
-    ``sure`` is the share of worlds in which the services together have less downtime than today.
+    Attributes
+    ----------
+    saved, saved_in_all
+        Downtime saved in minutes per year, by service and in total.
+    sure
+        The fraction of samples in which total downtime is lower.
+    quicker
+        The change in p99 latency in seconds, by request type. Positive values are slower.
+    longer
+        Additional months until the first resource runs out.
+    costs
+        Additional USD per month.
     """
 
     design: str
@@ -44,16 +55,16 @@ class Option:
 
     @property
     def per_dollar(self) -> float | None:
-        """Service-minutes a year less downtime for each dollar a month more; none where it costs no more."""
+        """Minutes of downtime saved per year for each extra USD per month; None without a known extra cost."""
         return self.saved_in_all.mid / self.costs.mid if self.costs.mid > 0 and self.fully_priced else None
 
     def to_dict(self) -> dict[str, Any]:
         return {
             "design": self.design,
-            "less_downtime_min_per_year": {name: _plain(one) for name, one in self.saved.items()},
+            "less_downtime_min_per_year": {name: _plain(estimate) for name, estimate in self.saved.items()},
             "less_downtime_of_all_min_per_year": _plain(self.saved_in_all),
             "sure": self.sure,
-            "p99_change_s": {name: _plain(one) for name, one in self.quicker.items()},
+            "p99_change_s": {name: _plain(estimate) for name, estimate in self.quicker.items()},
             "later_exhausted_months": _plain(self.longer),
             "costs_more_per_month": _plain(self.costs),
             "fully_priced": self.fully_priced,
@@ -63,7 +74,7 @@ class Option:
 
 @dataclass(frozen=True)
 class Alternative:
-    """A design that is not recommended, in what it differs from the one that is, and why it is not."""
+    """A design that was not recommended, the choice in which it `differs`, and the reason (`why`)."""
 
     design: str
     differs: str
@@ -72,7 +83,7 @@ class Alternative:
 
 @dataclass(frozen=True)
 class Nearest:
-    """The design that comes nearest to the limits where none keeps to all: which it misses, and why."""
+    """The design closest to feasible when all are rejected, with the constraints that it `misses`."""
 
     design: str
     misses: tuple[str, ...]
@@ -81,10 +92,10 @@ class Nearest:
 
 @dataclass(frozen=True)
 class Recommendation:
-    """The design to build (none when every one is rejected), in words and numbers, and what was not chosen.
+    """The recommended design, the reason (`why`) and the alternatives.
 
-    ``nearest`` is there when none is: the design that misses the fewest limits, and those by least. ``against`` is
-    the design that ``buys`` is a difference to.
+    ``buys`` compares the design with the baseline named in ``against``. If every design is rejected, ``design``
+    is None and ``nearest`` is the design with the fewest and smallest violations.
     """
 
     design: str | None
@@ -100,7 +111,7 @@ class Recommendation:
             "design": self.design,
             "why": self.why,
             "buys": self.buys.to_dict() if self.buys else None,
-            "alternatives": [asdict(one) for one in self.alternatives],
+            "alternatives": [asdict(alternative) for alternative in self.alternatives],
             "rule": self.rule,
             "nearest": asdict(self.nearest) if self.nearest else None,
             "against": self.against,
@@ -108,41 +119,45 @@ class Recommendation:
 
 
 def option(name: str, one: Measures, today: Measures, services: Sequence[str]) -> Option:
-    """Gives what a design buys over today's: differences world by world, both on the same random numbers."""
+    """Compare a design with the baseline, using paired samples."""
     import numpy as np
 
     saved = {
-        s: _difference(
-            today.downtime[s].worlds - one.downtime[s].worlds, today.downtime[s].point - one.downtime[s].point
+        service: _difference(
+            today.downtime[service].worlds - one.downtime[service].worlds,
+            today.downtime[service].point - one.downtime[service].point,
         )
-        for s in services
+        for service in services
     }
-    together = sum((today.downtime[s].worlds - one.downtime[s].worlds for s in services), start=np.zeros(1))
-    point = sum(today.downtime[s].point - one.downtime[s].point for s in services)
+    total_saved = sum(
+        (today.downtime[service].worlds - one.downtime[service].worlds for service in services),
+        start=np.zeros(1),
+    )
+    point = sum(today.downtime[service].point - one.downtime[service].point for service in services)
     with np.errstate(invalid="ignore"):
         months = one.exhausted - today.exhausted
-    months = np.where(np.isnan(months), 0.0, months)  # never less never is no difference
-    later = one.exhaustion_quantile(0.5) - today.exhaustion_quantile(0.5)
+    months = np.where(np.isnan(months), 0.0, months)  # inf - inf: neither design runs out
+    extra_months = one.exhaustion_quantile(0.5) - today.exhaustion_quantile(0.5)
     return Option(
         name,
         saved,
-        _difference(together, point),
-        float(np.mean(together > 0)),
+        _difference(total_saved, point),
+        float(np.mean(total_saved > 0)),
         {kind: _slower(one, today, kind) for kind in one.latency if _both_answer(one, today, kind)},
-        _apart(months, later if np.isfinite(later) else 0.0, "paired samples"),
+        _apart(months, extra_months if np.isfinite(extra_months) else 0.0, "paired samples"),
         _apart(one.cost - today.cost, one.cost_mid - today.cost_mid, "paired price samples"),
         one.unpriced == today.unpriced,
     )
 
 
 def _apart(worlds: NDArray[np.float64], mid: float, method: str) -> Estimate:
-    """A difference of two medians, as far apart as they are shown; 90 % of the differences in the worlds around it."""
+    """Return the difference of the reported medians, `mid`, with the 90 % interval of the paired differences."""
     spread = Estimate.of(worlds, method=method)
     return replace(spread, low=min(spread.low, mid), mid=mid, high=max(spread.high, mid))
 
 
 def _difference(worlds: NDArray[np.float64], point: float) -> Estimate:
-    """Minutes a year: exact in the middle, 90 % of the worlds of the failure rates around it."""
+    """Return the exact difference in minutes per year, with a 90 % interval from sampled failure rates."""
     import numpy as np
 
     low, high = np.quantile(worlds, [0.05, 0.95]) * MINUTES_PER_YEAR
@@ -153,18 +168,18 @@ def _difference(worlds: NDArray[np.float64], point: float) -> Estimate:
 
 
 def _both_answer(one: Measures, today: Measures, kind: str) -> bool:
-    """Whether both can carry the load: else there is no difference of two p99 to tell."""
+    """Return whether both designs sustain the load, so that both have a finite p99."""
     return kind in today.latency and not (one.latency[kind].saturated or today.latency[kind].saturated)
 
 
 def _slower(one: Measures, today: Measures, kind: str) -> Estimate:
-    """The change of a p99 in seconds; its 95 % interval from the differences of the blocks (Student's t)."""
+    """Return the change in p99 in seconds, with a 95 % interval from the batch differences (Student's t)."""
     import numpy as np
 
-    blocks = one.latency[kind].blocks - today.latency[kind].blocks
+    differences = one.latency[kind].blocks - today.latency[kind].blocks
     mid = one.latency[kind].p99 - today.latency[kind].p99
-    half = _T_95 * float(np.std(blocks, ddof=1)) / BLOCKS**0.5
-    return Estimate(mid - half, mid, mid + half, 0.95, f"{BLOCKS} batches of paired samples")
+    half_width = _T_95 * float(np.std(differences, ddof=1)) / BLOCKS**0.5
+    return Estimate(mid - half_width, mid, mid + half_width, 0.95, f"{BLOCKS} batches of paired samples")
 
 
 def recommend(
@@ -175,85 +190,98 @@ def recommend(
     services: Sequence[str],
     asked: Limits,
 ) -> Recommendation:
-    """Gives the recommendation.
+    """Choose the design to recommend.
 
     Notes
     -----
-    Today's design misses a limit: the cheapest that keeps to all and makes nothing worse but the bill, or, where every
-    one does, the cheapest. It keeps to them: of the designs on the front that
-    have less downtime (a minute at least, in 95 % of the worlds) and make nothing worse but the bill (:func:`_loss`),
-    those that cost no more, by minutes saved; else the one with most service-minutes a year for a dollar a month.
-    None: stay. Where today's design is said in full, differences are to that.
+    If the current design violates a constraint, choose the cheapest feasible design, preferring those without
+    regressions (:func:`_find_regression`).
+
+    Otherwise, consider Pareto-optimal designs without regressions that save at least a minute of downtime per
+    year and are better in 95 % of samples. Those with no extra cost win, by minutes saved. The rest rank by
+    minutes saved per dollar. If none qualifies, keep the current design.
+
+    Differences are relative to the refined baseline, if there is one.
     """
-    out = [next(iter(them), None) for them in misses]
-    today = next(i for i, d in enumerate(designs) if d.is_today)
-    base = next((i for i, d in enumerate(designs) if d.told), today)
-    options = [option(d.name, m, measured[base], services) for d, m in zip(designs, measured, strict=True)]
-    # Today's design said in full is today's, so it is none to change to.
-    allowed = [i for i, why in enumerate(out) if why is None and (i == today or i != base)]
-    if not allowed:
-        near = _nearest(designs, measured, misses)
-        return Recommendation(None, "no design meets all requirements", None, (), _CHEAPEST, near)
-    losses = [_loss(m, measured[base], services, asked) for m in measured]
-    missed = out[today]
-    if missed is not None:
-        harmless = [i for i in allowed if not losses[i]]
+    rejections = [next(iter(violated), None) for violated in misses]
+    current = next(i for i, d in enumerate(designs) if d.is_today)
+    baseline = next((i for i, d in enumerate(designs) if d.told), current)
+    comparisons = [
+        option(d.name, m, measured[baseline], services) for d, m in zip(designs, measured, strict=True)
+    ]
+    # The refined baseline is the current design, so it is not a candidate for change.
+    feasible = [
+        i for i, reason in enumerate(rejections) if reason is None and (i == current or i != baseline)
+    ]
+    if not feasible:
+        closest = _nearest(designs, measured, misses)
+        return Recommendation(None, "no design meets all requirements", None, (), _CHEAPEST, closest)
+    regressions = [_loss(m, measured[baseline], services, asked) for m in measured]
+    violation = rejections[current]
+    if violation is not None:
+        harmless = [i for i in feasible if not regressions[i]]
         chosen = min(
-            harmless or allowed, key=lambda i: (round(measured[i].cost_mid), -options[i].saved_in_all.mid, i)
+            harmless or feasible,
+            key=lambda i: (round(measured[i].cost_mid), -comparisons[i].saved_in_all.mid, i),
         )
         rule = _CHEAPEST
-        why = f"the current design misses a requirement: {missed.reason}"
+        reason = f"the current design misses a requirement: {violation.reason}"
         if not harmless:
-            why += (
-                f"; every design that meets the requirements has a regression, in this case: {losses[chosen]}"
+            regression = regressions[chosen]
+            reason += (
+                f"; every design that meets the requirements has a regression, in this case: {regression}"
             )
     else:
         rule = _MOST_FOR_THE_MONEY
         better = [
             i
-            for i in allowed
-            if i != today
+            for i in feasible
+            if i != current
             and front[i]
-            and options[i].sure >= SURE
-            and options[i].saved_in_all.mid >= MATERIAL
-            and not losses[i]
+            and comparisons[i].sure >= SURE
+            and comparisons[i].saved_in_all.mid >= MATERIAL
+            and not regressions[i]
         ]
-        free = [i for i in better if options[i].costs.mid <= 0]
+        free = [i for i in better if comparisons[i].costs.mid <= 0]
         if free:
-            chosen = max(free, key=lambda i: (options[i].saved_in_all.mid, -i))
-            why = "it reduces downtime at no extra cost and without regressions"
+            chosen = max(free, key=lambda i: (comparisons[i].saved_in_all.mid, -i))
+            reason = "it reduces downtime at no extra cost and without regressions"
         elif better:
-            chosen = max(better, key=lambda i: (options[i].per_dollar or 0.0, -i))
-            why = "it gives the best uptime per dollar without regressions"
+            chosen = max(better, key=lambda i: (comparisons[i].per_dollar or 0.0, -i))
+            reason = "it gives the best uptime per dollar without regressions"
         else:
-            chosen = today
-            why = "no other design that meets the requirements reliably reduces downtime without regressions"
-    if chosen == today:  # it buys nothing, whatever its spec leaves out
-        options[today] = replace(options[base], design=designs[today].name)
-    others = _alternatives(designs, measured, out, options, losses, base if chosen == today else chosen)
+            chosen = current
+            reason = (
+                "no other design that meets the requirements reliably reduces downtime without regressions"
+            )
+    if chosen == current:  # report no difference, even if the baseline is more detailed
+        comparisons[current] = replace(comparisons[baseline], design=designs[current].name)
+    others = _alternatives(
+        designs, measured, rejections, comparisons, regressions, baseline if chosen == current else chosen
+    )
     return Recommendation(
-        designs[chosen].name, why, options[chosen], others, rule, against=designs[base].name
+        designs[chosen].name, reason, comparisons[chosen], others, rule, against=designs[baseline].name
     )
 
 
 def _nearest(
     designs: Sequence[Design], measured: Sequence[Measures], misses: Sequence[Sequence[Rejected]]
 ) -> Nearest:
-    """The fewest limits missed, then by the least in all; of those alike today's, then the cheapest."""
-    near = min(
+    """Return the design with the fewest, then smallest, violations. Ties favour the current design, then cost."""
+    closest = min(
         range(len(designs)),
         key=lambda i: (
             len(misses[i]),
-            sum(one.by for one in misses[i]),
+            sum(violation.by for violation in misses[i]),
             not designs[i].is_today,
             measured[i].cost_mid,
             i,
         ),
     )
     return Nearest(
-        designs[near].name,
-        tuple(one.constraint for one in misses[near]),
-        tuple(one.reason for one in misses[near]),
+        designs[closest].name,
+        tuple(violation.constraint for violation in misses[closest]),
+        tuple(violation.reason for violation in misses[closest]),
     )
 
 
@@ -262,27 +290,29 @@ _CHEAPEST = (
     "without regressions if possible"
 )
 _MOST_FOR_THE_MONEY = (
-    f"a candidate meets all requirements, is Pareto-optimal, saves at least {MATERIAL:g} minute of downtime per year "
-    f"(summed over services), beats the current design in {SURE:.0%} of samples, and has no regressions (lower "
-    f"availability, a resource running out sooner, or a p99 over {SLOWER - 1:.0%} slower unless --max-latency allows "
+    "a candidate meets all requirements, is Pareto-optimal, "
+    f"saves at least {MATERIAL:g} minute of downtime per year (summed over services), "
+    f"beats the current design in {SURE:.0%} of samples, "
+    "and has no regressions (lower availability, a resource running out sooner, "
+    f"or a p99 over {SLOWER - 1:.0%} slower unless --max-latency allows "
     "it). Candidates at no extra cost rank first, by downtime saved; the rest by downtime saved per dollar"
 )
 
 
 def _loss(one: Measures, today: Measures, services: Sequence[str], asked: Limits) -> str:
-    """Gives what a design makes worse than today's, other than the bill; empty when nothing."""
+    """Describe the first metric other than cost that is worse than the baseline, or return an empty string."""
     for name in services:
-        more = one.downtime[name].point - today.downtime[name].point
-        if more > 1e-12:
-            return f"{name} downtime would rise by {more * MINUTES_PER_YEAR:,.1f} minutes per year"
-    for kind, waiting in one.latency.items():
+        increase = one.downtime[name].point - today.downtime[name].point
+        if increase > 1e-12:
+            return f"{name} downtime would rise by {increase * MINUTES_PER_YEAR:,.1f} minutes per year"
+    for kind, tail in one.latency.items():
         if kind in asked.latency or kind not in today.latency:
             continue
-        if waiting.saturated:
-            return f"{kind} could not sustain {waiting.load:,g} requests per second"
-        if waiting.p99 > SLOWER * today.latency[kind].p99:
+        if tail.saturated:
+            return f"{kind} could not sustain {tail.load:,g} requests per second"
+        if tail.p99 > SLOWER * today.latency[kind].p99:
             return (
-                f"{kind} p99 would rise from {duration(today.latency[kind].p99)} to {duration(waiting.p99)}; set "
+                f"{kind} p99 would rise from {duration(today.latency[kind].p99)} to {duration(tail.p99)}; set "
                 f"--max-latency {kind}=... to accept this"
             )
     if one.exhaustion_quantile(0.5) < 0.99 * today.exhaustion_quantile(0.5):
@@ -299,8 +329,8 @@ def _alternatives(
     losses: Sequence[str],
     chosen: int,
 ) -> tuple[Alternative, ...]:
-    """Each design that differs from the recommended one in a single choice, and why it is not it."""
-    found = []
+    """Explain the case against each design that differs from the recommended one in a single choice."""
+    alternatives = []
     choices = designs[chosen].choices
     for i, design in enumerate(designs):
         different = [f"{k}={v}" for k, v in design.choices.items() if choices[k] != v]
@@ -308,25 +338,29 @@ def _alternatives(
             continue
         rejection = out[i]
         if rejection is not None:
-            found.append(Alternative(design.name, different[0], f"rejected by {rejection.constraint}"))
+            alternatives.append(Alternative(design.name, different[0], f"rejected by {rejection.constraint}"))
             continue
         minutes = options[i].saved_in_all.mid - options[chosen].saved_in_all.mid
         dollars = measured[i].cost_mid - measured[chosen].cost_mid
-        words = f"{_amount(abs(minutes))} minutes {'less' if minutes > 0 else 'more'} total downtime per year"
+        reason = (
+            f"{_amount(abs(minutes))} minutes {'less' if minutes > 0 else 'more'} total downtime per year"
+        )
         if abs(minutes) < 1e-6:
-            words = "same downtime"
-        more = "more" if dollars >= 0 else "less"
-        words += " at the same cost" if abs(dollars) < 1 else f" for {abs(dollars):,.0f} USD {more} per month"
+            reason = "same downtime"
+        direction = "more" if dollars >= 0 else "less"
+        reason += (
+            " at the same cost" if abs(dollars) < 1 else f" for {abs(dollars):,.0f} USD {direction} per month"
+        )
         if measured[i].unpriced != measured[chosen].unpriced:
-            words += ", not counting unpriced items"
+            reason += ", not counting unpriced items"
         elif minutes > 1e-6 and dollars >= 1:
-            words += f" ({minutes / dollars:.2g} minutes per dollar)"
+            reason += f" ({minutes / dollars:.2g} minutes per dollar)"
         if losses[i]:
-            words += f"; {losses[i]}"
+            reason += f"; {losses[i]}"
         elif options[i].saved_in_all.mid > 0 and options[i].sure < SURE:
-            words += f"; reduces downtime in only {options[i].sure:.0%} of samples"
-        found.append(Alternative(design.name, different[0], words))
-    return tuple(found)
+            reason += f"; reduces downtime in only {options[i].sure:.0%} of samples"
+        alternatives.append(Alternative(design.name, different[0], reason))
+    return tuple(alternatives)
 
 
 def _amount(value: float) -> str:

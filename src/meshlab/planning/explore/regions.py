@@ -1,4 +1,4 @@
-"""The control plane over three regions: sites, backbone links, longer ways to the data centre, longer timers."""
+"""Spread the control plane over three regions, adding sites and links and adjusting etcd's timers."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ YEAR = 31_557_600.0
 
 @dataclass(frozen=True)
 class Backbone:
-    """The way between two regions: round trip in seconds (low, mid, high), failures a year, repair in seconds."""
+    """The backbone between regions `a` and `b`. `low`, `mid` and `high` are round-trip times in seconds."""
 
     a: str
     b: str
@@ -29,56 +29,57 @@ class Backbone:
 
     @property
     def latency(self) -> Distribution:
-        """One way: half the round trip, from its least to its greatest."""
+        """The one-way latency, taken as half the round trip."""
         return Distribution.triangular(self.low / 2, self.mid / 2, self.high / 2, source=self.source)
 
 
 def backbones() -> tuple[Backbone, ...]:
-    """Gives the rows of ``data/regions.csv``."""
+    """Return the rows of ``data/regions.csv``."""
     return tuple(map(_backbone_of, read_table(data_file("regions.csv")).rows))
 
 
 def _backbone_of(row: TableRow) -> Backbone:
     low, mid, high = (float(row[key]) / 1000 for key in ("low", "mid", "high"))
-    fails = float(row["fails-per-year"])
-    repair = float(row["repair-minutes"]) * 60
-    return Backbone(row["a"], row["b"], low, mid, high, fails, repair, row["source"])
+    failures_per_year = float(row["fails-per-year"])
+    repair_s = float(row["repair-minutes"]) * 60
+    return Backbone(row["a"], row["b"], low, mid, high, failures_per_year, repair_s, row["source"])
 
 
 def over_regions(topology: Topology) -> Topology:
-    """Gives the topology with the masters in three regions, one zone in each; etcd gets the timers that this needs.
+    """Place the control-plane nodes in three regions, one zone in each, and adjust etcd's timers.
 
-    Every region fails as the spec's own does, its zone likewise, independently of each other; the data centre
-    reaches a far region over its own way and the backbone behind it.
+    New regions and zones copy the failure rates of the home region and zone, and fail independently. The data
+    centre reaches a remote region through its existing uplink and then the backbone.
     """
     home = topology.control_plane[0].site
-    ways = backbones()
-    names = [home, *sorted({end for w in ways if home in (w.a, w.b) for end in (w.a, w.b)} - {home})][:3]
+    routes = backbones()
+    connected = {end for route in routes if home in (route.a, route.b) for end in (route.a, route.b)}
+    names = [home, *sorted(connected - {home})][:3]
     if len(names) < 3:
-        known = ", ".join(sorted({end for w in ways for end in (w.a, w.b)}))
+        known = ", ".join(sorted({end for route in routes for end in (route.a, route.b)}))
         raise InputError.single(
             "zones=regions",
             f"data/regions.csv lacks round-trip times from {home} to two other regions",
             f"add rows for {home}; the file covers {known}",
         )
     changed = over_zones(topology, 1)
-    places = [changed.control_plane[0].zone]
+    zone_names = [changed.control_plane[0].zone]
     for number, name in enumerate(names[1:], 1):
         changed = _with_region(changed, home, name, number)
-        places.append(f"{name}a")
+        zone_names.append(f"{name}a")
     for position, machine in enumerate(changed.control_plane):
-        zone = changed[places[position % 3]]
+        zone = changed[zone_names[position % 3]]
         assert isinstance(zone, Zone)
         moved = replace(machine, zone=zone.name, site=zone.site)
         if position % 3:
             moved = replace(moved, address=_address(zone.subnet, position))
         changed = changed.with_component(moved)
     for a, b in combinations(names, 2):
-        changed = changed.with_component(_link(_backbone(ways, a, b)))
+        changed = changed.with_component(_link(_backbone(routes, a, b)))
     for name in names[1:]:
         for link in topology.links:
             if home in (link.a, link.b) and link.a != link.b:
-                changed = changed.with_component(_prolonged(link, home, name, _backbone(ways, home, name)))
+                changed = changed.with_component(_prolonged(link, home, name, _backbone(routes, home, name)))
     for group in changed.raft_groups:
         if group.engine == "etcd":
             heartbeat, election = advised(changed, group)
@@ -91,9 +92,9 @@ def _with_region(topology: Topology, home: str, name: str, number: int) -> Topol
     zone = next(z for z in topology.zones if z.site == home)
     assert isinstance(site, Site)
     network = f"10.{120 + number}.0.0/16"
-    far = replace(site, name=name, region=name, network=network)
-    first = replace(zone, name=f"{name}a", site=name, zone_id="", subnet=f"10.{120 + number}.1.0/24")
-    return topology.with_component(far).with_component(first)
+    remote_site = replace(site, name=name, region=name, network=network)
+    remote_zone = replace(zone, name=f"{name}a", site=name, zone_id="", subnet=f"10.{120 + number}.1.0/24")
+    return topology.with_component(remote_site).with_component(remote_zone)
 
 
 def _address(subnet: str, position: int) -> str:
@@ -101,7 +102,7 @@ def _address(subnet: str, position: int) -> str:
 
 
 def _backbone(ways: tuple[Backbone, ...], a: str, b: str) -> Backbone:
-    return next(w for w in ways if {w.a, w.b} == {a, b})
+    return next(route for route in ways if {route.a, route.b} == {a, b})
 
 
 def _link(way: Backbone) -> Link:
@@ -118,7 +119,7 @@ def _link(way: Backbone) -> Link:
 
 
 def _prolonged(link: Link, home: str, name: str, way: Backbone) -> Link:
-    """The same access line; behind it the backbone to the far region."""
+    """Return a copy of an access link that continues over the backbone to a remote region."""
     other = link.b if link.a == home else link.a
     median = link.latency.quantile(0.5) + way.latency.quantile(0.5)
     latency = Distribution.lognormal(median, 0.1, source=f"{link.latency.source}; {way.source}")

@@ -94,7 +94,7 @@ class Sizing:
 
     @property
     def goal(self) -> str:
-        """What the options achieve."""
+        """A description of the requirement that the options meet."""
         loss = f"N+1 capacity for the loss of any one {' or '.join(self.domains)}"
         if self.headroom.coverage and self.headroom.coverage.missing:
             loss += ", for the imported workloads only,"
@@ -104,11 +104,16 @@ class Sizing:
 
     @property
     def lines(self) -> list[str]:
-        """The answer, one sentence per line."""
+        """The result, one sentence per line."""
         lines = [self.headroom.summary]
         if fix := self.fix:
-            priced = [one.monthly is not None for one in self.options]
-            rank = "Cheapest" if all(priced) else "Cheapest priced" if any(priced) else "Smallest"
+            priced = [option.monthly is not None for option in self.options]
+            if all(priced):
+                rank = "Cheapest"
+            elif any(priced):
+                rank = "Cheapest priced"
+            else:
+                rank = "Smallest"
             lines.append(f"{rank} fix: {fix.description} ({fix.price}). This gives {self.goal}")
             if self.headroom.quorum_lost:
                 lines.append(
@@ -133,12 +138,12 @@ class Sizing:
         loss = _first_failure(later, self.domains)
         if loss is None:
             return ()
-        short = _short(loss)
-        names = first_few(list(dict.fromkeys(one.workload for one in short)))
-        always = set(short) <= set(place_on_ready_nodes(later, reschedule=True).pending)
-        when = without_a_loss(later) if always else f"if {loss.domain} {loss.name} is lost"
-        reason = f"by {self.end}, pods of {names} stay Pending {when}"
-        pods = sum(one.pods for one in short)
+        unschedulable = _short(loss)
+        names = first_few(list(dict.fromkeys(pending.workload for pending in unschedulable)))
+        always = set(unschedulable) <= set(place_on_ready_nodes(later, reschedule=True).pending)
+        condition = without_a_loss(later) if always else f"if {loss.domain} {loss.name} is lost"
+        reason = f"by {self.end}, pods of {names} stay Pending {condition}"
+        pods = sum(pending.pods for pending in unschedulable)
         return (Rejected("n+1", pods, 0, reason, pods / max(1, pods + loss.moved)),)
 
     def to_dict(self) -> dict[str, Any]:
@@ -149,7 +154,7 @@ class Sizing:
             "covered_domains": list(self.domains),
             "uncovered_domains": list(self.uncovered),
             "fix": self.fix and self.fix.to_dict(),
-            "options": [one.to_dict() for one in self.options],
+            "options": [option.to_dict() for option in self.options],
         }
 
 
@@ -177,9 +182,13 @@ def size_workers(
     present = tuple(d for d in DOMAINS if d == "node" or any(getattr(m, d) for m in topology.machines))
     for count in range(len(present), 0, -1):
         domains = present[:count]
-        short = {one.workload for loss in losses(later, domains) for one in _short(loss)}
-        options = _priced(topology, list(_changes(later, domains, short, progress)), seed) if short else ()
-        if options or not short:
+        unschedulable = {pending.workload for loss in losses(later, domains) for pending in _short(loss)}
+        options = (
+            _priced(topology, list(_changes(later, domains, unschedulable, progress)), seed)
+            if unschedulable
+            else ()
+        )
+        if options or not unschedulable:
             return Sizing(headroom, day, end, domains, options, present[count:])
     return Sizing(headroom, day, end, (), uncovered=present)
 
@@ -187,7 +196,9 @@ def size_workers(
 def _short(loss: Loss) -> list[Pending]:
     if not loss.all_nodes_known:
         return []
-    return [one for one in loss.pending if one.insufficient or one.workload in loss.unavailable]
+    return [
+        pending for pending in loss.pending if pending.insufficient or pending.workload in loss.unavailable
+    ]
 
 
 def _first_failure(topology: Topology, domains: Sequence[str]) -> Loss | None:
@@ -231,28 +242,29 @@ def _additions(topology: Topology, domains: Sequence[str], preferred: set[str]) 
     added = list[Machine]()
     attempts: Counter[tuple[str, str, int]] = Counter()
     while loss := _first_failure(grown, domains):
-        short = _short(loss)
-        attempts[state := (loss.domain, loss.name, sum(one.pods for one in short))] += 1
-        models = _models(topology, grown, loss, short[0].workload)
-        models = [m for m in models if m.name in preferred] or models
+        unschedulable = _short(loss)
+        state = (loss.domain, loss.name, sum(pending.pods for pending in unschedulable))
+        attempts[state] += 1
+        templates = _models(topology, grown, loss, unschedulable[0].workload)
+        templates = [m for m in templates if m.name in preferred] or templates
         # Topology spread can need a node in every zone before one more pod is scheduled.
-        if not models or attempts[state] > 2 + len(topology.zones):
+        if not templates or attempts[state] > 2 + len(topology.zones):
             return None
-        room = allocatable(models[0])
+        capacity = allocatable(templates[0])
         needed = max(
-            sum(one.pods * getattr(topology.workload(one.workload), key) for one in short)
-            / max(room[key], 1e-3)
+            sum(pending.pods * getattr(topology.workload(pending.workload), key) for pending in unschedulable)
+            / max(capacity[key], 1e-3)
             for key in ("cores", "memory")
         )
         if len(grown.workers) + max(needed, 1) > workers.MAX_WORKERS:
             return None
         for _ in range(max(1, math.floor(needed / 4))):
-            added.append(workers.least_crowded(grown, models))
+            added.append(workers.least_crowded(grown, templates))
             grown = workers.another_worker(grown, added[-1])[0]
-    for model in dict.fromkeys(added if len(added) > 1 else ()):
-        while model in added:
+    for template in dict.fromkeys(added if len(added) > 1 else ()):
+        while template in added:
             fewer = list(added)
-            fewer.remove(model)
+            fewer.remove(template)
             if _first_failure(WorkerChange(added=tuple(fewer)).apply(topology), domains):
                 break
             added = fewer
@@ -292,34 +304,34 @@ def unbilled(before: Topology, after: Topology, draws: Draws) -> dict[str, float
     sizes = {m.name: (m.cores, m.memory) for m in before.machines}
     changed = [m for m in after.machines if sizes.get(m.name) != (m.cores, m.memory)]
     unsized = {host.name for host in after.hosts if not host.memory}
-    found = {_ON_UNSIZED_HOST: float(sum(m.host in unsized for m in changed))}
+    counts = {_ON_UNSIZED_HOST: float(sum(m.host in unsized for m in changed))}
     if resized := {m.name: m for m in changed if m.name in sizes and not m.host}:
-        alone = replace(before, components=tuple(resized.get(c.name, c) for c in before))
-        if np.array_equal(monthly_worlds(alone, draws)[0], monthly_worlds(before, draws)[0]):
-            found["the new size of resized machines"] = len(resized)
-    return {item: count for item, count in found.items() if count}
+        resized_only = replace(before, components=tuple(resized.get(c.name, c) for c in before))
+        if np.array_equal(monthly_worlds(resized_only, draws)[0], monthly_worlds(before, draws)[0]):
+            counts["the new size of resized machines"] = len(resized)
+    return {item: count for item, count in counts.items() if count}
 
 
 def _priced(topology: Topology, changes: Sequence[WorkerChange], seed: int) -> tuple[WorkerChange, ...]:
     """Price and describe the changes, and drop oversized ones. Unpriced ones come last, smallest first."""
     import numpy as np
 
-    draws = Draws(_PRICE_SAMPLES, seed, topology=topology)
-    cost, unpriced = monthly_worlds(topology, draws)
+    sampler = Draws(_PRICE_SAMPLES, seed, topology=topology)
+    cost, unpriced = monthly_worlds(topology, sampler)
     cores, memory = (sum(getattr(m, key) for m in topology.machines) for key in ("cores", "memory"))
-    found = {}
+    by_description = {}
     for change in changes:
         changed = change.apply(topology)
-        new_cost, new_unpriced = monthly_worlds(changed, draws)
-        more = float(np.median(new_cost - cost))
-        hidden = unbilled(topology, changed, draws)
-        known = new_unpriced == unpriced and not hidden
+        new_cost, new_unpriced = monthly_worlds(changed, sampler)
+        extra_cost = float(np.median(new_cost - cost))
+        hidden = unbilled(topology, changed, sampler)
+        is_priced = new_unpriced == unpriced and not hidden
         description = _describe(change, topology, changed)
         if _ON_UNSIZED_HOST in hidden:
             description += ", if the hosts have the memory for it"
-        found[description] = replace(
+        by_description[description] = replace(
             change,
-            monthly=more if known else None,
+            monthly=extra_cost if is_priced else None,
             cores=sum(m.cores for m in changed.machines) - cores,
             memory=sum(m.memory for m in changed.machines) - memory,
             description=description,
@@ -329,12 +341,16 @@ def _priced(topology: Topology, changes: Sequence[WorkerChange], seed: int) -> t
         price = math.inf if one.monthly is None else round(one.monthly)
         return price, round(one.cores / cores + one.memory / memory, 6), len(one.resized)
 
-    kept: list[WorkerChange] = []
-    for one in sorted(found.values(), key=order):
-        alike = (k for k in kept if set(k.resized) <= set(one.resized) and len(k.added) <= len(one.added))
-        if not any(k.cores <= one.cores and k.memory <= one.memory for k in alike):
-            kept.append(one)
-    return tuple(kept)
+    selected: list[WorkerChange] = []
+    for option in sorted(by_description.values(), key=order):
+        comparable = (
+            other
+            for other in selected
+            if set(other.resized) <= set(option.resized) and len(other.added) <= len(option.added)
+        )
+        if not any(other.cores <= option.cores and other.memory <= option.memory for other in comparable):
+            selected.append(option)
+    return tuple(selected)
 
 
 def _describe(change: WorkerChange, before: Topology, after: Topology) -> str:
@@ -346,12 +362,12 @@ def _describe(change: WorkerChange, before: Topology, after: Topology) -> str:
         for pool in workers.pools(map(after.machine, change.resized))
     ]
     new = [m for m in after.machines if m.name not in before]
-    model = {m.name: like.name for m, like in zip(new, change.added, strict=True)}
+    template = {m.name: like.name for m, like in zip(new, change.added, strict=True)}
     for pool in workers.pools(new):
         places = Counter(f"on {m.host}" if m.host else f"in {m.zone}" for m in pool if m.host or m.zone)
         where = [place if len(places) == 1 else f"{n} {place}" for place, n in sorted(places.items())]
         count = f"{len(pool)} worker{'s' if len(pool) > 1 else ''}"
-        parts.append(", ".join([f"add {count} like {model[pool[0].name]} with {size(pool[0])}", *where]))
+        parts.append(", ".join([f"add {count} like {template[pool[0].name]} with {size(pool[0])}", *where]))
     if hosts := [host.name for host in after.hosts if host.name not in before]:
         parts.append(f"add the host{'s' if len(hosts) > 1 else ''} {first_few(hosts)}")
     return "; ".join(parts)

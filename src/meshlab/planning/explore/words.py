@@ -1,4 +1,4 @@
-"""An exploration in words: the designs worth showing, a row for each, what is rejected, the recommendation."""
+"""Format an exploration as text: the table of designs, the rejections and the recommendation."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ MOST_ROWS = 30
 
 
 def columns(found: Exploration) -> list[str]:
-    """The headings of `row`."""
+    """Return the column headings for `format_design_row`."""
     kinds = found.today.measures.latency
     return [
         "design",
@@ -29,57 +29,61 @@ def columns(found: Exploration) -> list[str]:
 
 
 def rejected_by(found: Exploration) -> dict[str, int]:
-    """How many designs each constraint rejects, in the order of the designs."""
-    out: dict[str, int] = {}
-    for one in found.designs:
-        if one.rejected:
-            out[one.rejected.constraint] = out.get(one.rejected.constraint, 0) + 1
-    return out
+    """Return the number of designs that each constraint rejects, in order of first occurrence."""
+    counts: dict[str, int] = {}
+    for candidate in found.designs:
+        if candidate.rejected:
+            counts[candidate.rejected.constraint] = counts.get(candidate.rejected.constraint, 0) + 1
+    return counts
 
 
 def rejections(found: Exploration) -> list[str]:
-    """How many designs each constraint rejects, and why the first of them."""
-    out: dict[str, list[Explored]] = {}
-    for one in found.designs:
-        if one.rejected:
-            out.setdefault(one.rejected.constraint, []).append(one)
+    """Return one line per constraint, with the number of rejected designs and the first as an example."""
+    by_constraint: dict[str, list[Explored]] = {}
+    for candidate in found.designs:
+        if candidate.rejected:
+            by_constraint.setdefault(candidate.rejected.constraint, []).append(candidate)
     return [
-        f"{len(ones)} rejected by {constraint}; {ones[0].design.name}: {ones[0].rejected.reason}"
-        for constraint, ones in out.items()
-        if ones[0].rejected
+        f"{len(group)} rejected by {constraint}; {group[0].design.name}: {group[0].rejected.reason}"
+        for constraint, group in by_constraint.items()
+        if group[0].rejected
     ]
 
 
 def shown(found: Exploration) -> list[Explored]:
-    """All designs where they are few, else today's, single changes of it, and those around the recommended one."""
+    """Return all designs if they fit, otherwise those within one choice of the current or recommended design."""
     if len(found.designs) <= MOST_ROWS:
         return list(found.designs)
-    names = {found.recommendation.design, *(one.design for one in found.recommendation.alternatives)}
-    now = found.today.design.choices
+    names = {
+        found.recommendation.design,
+        *(candidate.design for candidate in found.recommendation.alternatives),
+    }
+    current = found.today.design.choices
     return [
-        one
-        for one in found.designs
-        if one.design.name in names or sum(now[k] != v for k, v in one.design.choices.items()) <= 1
+        candidate
+        for candidate in found.designs
+        if candidate.design.name in names
+        or sum(current[k] != v for k, v in candidate.design.choices.items()) <= 1
     ]
 
 
 def row(one: Explored, found: Exploration) -> list[str]:
-    """One design: what it gives, what it costs, and what became of it."""
+    """Return the table cells for one design: its metrics, cost and verdict."""
     from meshlab.planning.explore.limits import MINUTES_PER_YEAR
 
-    m = one.measures
+    metrics = one.measures
     kinds = found.today.measures.latency
     verdict = "Pareto-optimal" if one.front else f"dominated by {one.dominated_by}"
     if one.rejected:
         verdict = f"rejected: {one.rejected.constraint}"
     if one.design.name == found.recommendation.design:
         verdict = "recommended"
-    down = m.downtime[one.worst].point * MINUTES_PER_YEAR if one.worst else 0.0
+    down = metrics.downtime[one.worst].point * MINUTES_PER_YEAR if one.worst else 0.0
     return [
         one.design.name,
         f"{one.worst} {down:,.3g}",
-        *(_p99(m.latency[kind]) if kind in m.latency else "" for kind in kinds),
-        f"{_months(m.exhaustion_quantile(0.5))} (p10: {_months(m.exhaustion_quantile(0.1))})",
+        *(_p99(metrics.latency[kind]) if kind in metrics.latency else "" for kind in kinds),
+        f"{_months(metrics.exhaustion_quantile(0.5))} (p10: {_months(metrics.exhaustion_quantile(0.1))})",
         _dollars(one),
         verdict,
     ]
@@ -99,14 +103,17 @@ def _dollars(one: Explored) -> str:
 
 
 def not_priced(found: Exploration) -> list[str]:
-    """What no price is known of, so that the bills are at least what they say; and whose prices stand for others'."""
+    """Return notes on unpriced items, which make costs a lower bound, and on fallback prices."""
     from meshlab.planning.cost import borrowed
 
-    missing = dict.fromkeys(what for one in found.designs for what in one.measures.unpriced)
-    lines = [f"costs exclude {what}" for what in missing]
+    missing = dict.fromkeys(item for candidate in found.designs for item in candidate.measures.unpriced)
+    lines = [f"costs exclude {item}" for item in missing]
     if missing and found.limits.budget < float("inf"):
         lines.append("unpriced items may push a design over the budget")
-    return [*lines, *dict.fromkeys(text for one in found.designs for text in borrowed(one.design.topology))]
+    return [
+        *lines,
+        *dict.fromkeys(text for candidate in found.designs for text in borrowed(candidate.design.topology)),
+    ]
 
 
 def _months(value: float) -> str:
@@ -119,18 +126,20 @@ def n_plus_one(found: Exploration) -> list[str]:
         return []
     return [
         *found.sizing.lines,
-        *(f"  or {one.description} ({one.price})" for one in found.sizing.options[1:3]),
+        *(f"  or {option.description} ({option.price})" for option in found.sizing.options[1:3]),
     ]
 
 
 def advice(advice: Recommendation) -> list[str]:
-    """The recommendation: what, why, what it buys and costs, how sure, and why no other; a line each."""
+    """Return lines with the recommended design, its benefits and cost, the alternatives and the selection rule."""
     if advice.design is None or advice.buys is None:
         return [f"recommended: none, {advice.why}", *_nearest(advice)]
     lines = [f"recommended: {advice.design}, because {advice.why}"]
     if advice.design != TODAY:
         lines += [f"  {line}" for line in _bought(advice.buys)]
-    lines += [f"  alternative {one.differs}: {one.why}" for one in advice.alternatives]
+    lines += [
+        f"  alternative {alternative.differs}: {alternative.why}" for alternative in advice.alternatives
+    ]
     lines.append(f"  selection rule: {advice.rule}")
     return lines
 
@@ -164,15 +173,15 @@ def _bought(buys: Option) -> list[str]:
 
 
 def _nearest(advice: Recommendation) -> list[str]:
-    near = advice.nearest
-    if near is None:
+    closest = advice.nearest
+    if closest is None:
         return []
-    lines = [f"closest design: {near.design}, which misses {' and '.join(near.misses)}"]
-    return [*lines, *(f"  {reason}" for reason in near.reasons)]
+    lines = [f"closest design: {closest.design}, which misses {' and '.join(closest.misses)}"]
+    return [*lines, *(f"  {reason}" for reason in closest.reasons)]
 
 
 def said_in_full(found: Exploration) -> list[str]:
-    """What today's design has more than its spec says, where it is said in full to compare the others with it."""
+    """Explain how the refined baseline differs from the spec, if there is one."""
     from meshlab.planning.explore.limits import MINUTES_PER_YEAR
 
     base = found.base
@@ -180,23 +189,30 @@ def said_in_full(found: Exploration) -> list[str]:
     if not base.design.told:
         return []
     dollars = base.measures.cost_mid - today.measures.cost_mid
-    there = base.measures.downtime
-    down = {name: there[name].point - one.point for name, one in today.measures.downtime.items()}
-    service = max(down, key=lambda name: abs(down[name]), default="")
-    more = down.get(service, 0.0) * MINUTES_PER_YEAR
-    longest = (
-        f"; {service} is down {abs(more):,.2g} min {'more' if more > 0 else 'less'} per year" if more else ""
+    baseline_downtime = base.measures.downtime
+    differences = {
+        name: baseline_downtime[name].point - current.point
+        for name, current in today.measures.downtime.items()
+    }
+    service = max(differences, key=lambda name: abs(differences[name]), default="")
+    minutes = differences.get(service, 0.0) * MINUTES_PER_YEAR
+    downtime_note = (
+        f"; {service} is down {abs(minutes):,.2g} min {'more' if minutes > 0 else 'less'} per year"
+        if minutes
+        else ""
     )
     return [
         f"the baseline {base.design.name} is the current design in more detail: {base.design.told}. "
-        f"This alone changes the cost by {dollars:+,.0f} USD per month{longest}",
+        f"This alone changes the cost by {dollars:+,.0f} USD per month{downtime_note}",
         f"differences and the recommendation are relative to {base.design.name}",
     ]
 
 
 def _minutes(saved: Estimate) -> str:
-    word = "less" if saved.mid >= 0 else "more"
+    direction = "less" if saved.mid >= 0 else "more"
     low, high = sorted((abs(saved.low), abs(saved.high)))
     if saved.low < 0 < saved.high:
-        return f"{abs(saved.mid):,.3g} minutes {word} (90 %: {saved.low:+,.2g} to {saved.high:+,.2g} less)"
-    return f"{abs(saved.mid):,.3g} minutes {word} (90 %: {low:,.2g} to {high:,.2g})"
+        return (
+            f"{abs(saved.mid):,.3g} minutes {direction} (90 %: {saved.low:+,.2g} to {saved.high:+,.2g} less)"
+        )
+    return f"{abs(saved.mid):,.3g} minutes {direction} (90 %: {low:,.2g} to {high:,.2g})"

@@ -30,10 +30,12 @@ def schedulable(topology: Topology) -> tuple[Machine, ...]:
 
 def pools(machines: Iterable[Machine]) -> list[list[Machine]]:
     """Group machines by size and taints, untainted and large pools first."""
-    found: dict[object, list[Machine]] = {}
-    for m in machines:
-        found.setdefault((m.instance_type, m.cores, round(m.memory / 2**30), m.taints), []).append(m)
-    return sorted(found.values(), key=lambda pool: (bool(pool[0].taints), -len(pool), -pool[0].memory))
+    groups: dict[object, list[Machine]] = {}
+    for machine in machines:
+        groups.setdefault(
+            (machine.instance_type, machine.cores, round(machine.memory / 2**30), machine.taints), []
+        ).append(machine)
+    return sorted(groups.values(), key=lambda pool: (bool(pool[0].taints), -len(pool), -pool[0].memory))
 
 
 def least_crowded(topology: Topology, candidates: Iterable[Machine]) -> Machine:
@@ -99,23 +101,23 @@ def with_count(topology: Topology, value: str, like: Sequence[Machine] = ()) -> 
     New workers follow `like`, and then copy the main pool across its zones and hosts. Workers that hold local data or
     a Raft voter are never removed.
     """
-    more = int(value) - len(topology.workers)
+    delta = int(value) - len(topology.workers)
     pool = pools(schedulable(topology))[0]
-    for model in like[: max(more, 0)]:
-        current = topology.machine(model.name) if model.name in topology else model
-        topology, _ = another_worker(topology, replace(current, zone=model.zone, host=model.host))
-    for _n in range(more - len(like)):
+    for template in like[: max(delta, 0)]:
+        current = topology.machine(template.name) if template.name in topology else template
+        topology, _ = another_worker(topology, replace(current, zone=template.zone, host=template.host))
+    for _n in range(delta - len(like)):
         topology, _ = another_worker(topology, least_crowded(topology, pool))
     stateful = (w for w in topology.all_workloads if w.role or any(c.type == "local" for c in w.claims))
-    kept = {n for w in stateful if w.controller != "daemonset" for n in w.machines}
-    kept |= {voter for group in topology.raft_groups for voter in group.voters}
-    for _n in range(-more):
-        free = [m for m in reversed(topology.workers) if m.name not in kept]
-        if not free:
+    protected = {n for w in stateful if w.controller != "daemonset" for n in w.machines}
+    protected |= {voter for group in topology.raft_groups for voter in group.voters}
+    for _n in range(-delta):
+        removable = [m for m in reversed(topology.workers) if m.name not in protected]
+        if not removable:
             message = f"{len(topology.workers)} workers hold local data and cannot be removed"
             raise InputError.single(f"workers={value}", message, "use a higher count")
         count = Counter(m.place for m in topology.workers)
-        topology = topology.without(max(pools(free)[0], key=lambda m: count[m.place]).name)
+        topology = topology.without(max(pools(removable)[0], key=lambda m: count[m.place]).name)
     return topology
 
 
@@ -126,10 +128,13 @@ def is_size(value: str) -> bool:
 
 def _factors(value: str) -> tuple[float, float]:
     """Return the factors for CPU and memory; zeros if the text is not a factor."""
-    if not (found := _FACTOR.fullmatch(value)):
+    match = _FACTOR.fullmatch(value)
+    if not match:
         return 0.0, 0.0
-    factor = float(found["factor"])
-    return 1.0 if found["only"] == "memory" else factor, 1.0 if found["only"] == "cpu" else factor
+    factor = float(match["factor"])
+    cpu_factor = 1.0 if match["only"] == "memory" else factor
+    memory_factor = 1.0 if match["only"] == "cpu" else factor
+    return cpu_factor, memory_factor
 
 
 def is_sized(machine: Machine) -> bool:
@@ -156,10 +161,10 @@ def with_size(topology: Topology, value: str, only: Collection[str] = ()) -> Top
 
 
 def _resized(machine: Machine, value: str) -> Machine:
-    now = instance_type(machine.instance_type)
-    new = instance_type(value)
+    current_type = instance_type(machine.instance_type)
+    new_type = instance_type(value)
     fields: dict[str, Any]
-    if new is None and now is None:
+    if new_type is None and current_type is None:
         cpu, ram = _factors(value)
         fields = {
             "instance_type": "",
@@ -167,38 +172,45 @@ def _resized(machine: Machine, value: str) -> Machine:
             "memory": machine.memory * ram,
         }
     else:
-        new = new or (now and _scaled(now, *_factors(value)))
-        if now is None or new is None or new.provider != now.provider:
+        new_type = new_type or (current_type and _scaled(current_type, *_factors(value)))
+        if current_type is None or new_type is None or new_type.provider != current_type.provider:
             message = f"{machine.name} ({machine.instance_type or 'no instance type'}) is not available in this size"
             raise InputError.single(f"worker-size={value}", message, "use another factor or instance type")
-        if new == now:
+        if new_type == current_type:
             return machine
         # A node reports less memory than its instance type has; keep that ratio.
-        memory = new.memory * min(1.0, machine.memory / now.memory)
-        fields = {"instance_type": new.name, "cores": new.cores, "memory": memory}
+        memory = new_type.memory * min(1.0, machine.memory / current_type.memory)
+        fields = {"instance_type": new_type.name, "cores": new_type.cores, "memory": memory}
     return replace(machine, monthly_cost=None, **fields)
 
 
 def _series(name: str) -> str:
-    return found[0] if (found := _SERIES.match(name)) else name
+    return match[0] if (match := _SERIES.match(name)) else name
 
 
 def _scaled(now: InstanceType, cpu: float, ram: float) -> InstanceType | None:
-    series = (one for one in instance_types(now.provider) if _series(one.name) == _series(now.name))
+    series = (
+        candidate
+        for candidate in instance_types(now.provider)
+        if _series(candidate.name) == _series(now.name)
+    )
     return next((t for t in series if t.cores >= cpu * now.cores and t.memory >= ram * now.memory), None)
 
 
 def larger_sizes(machines: Sequence[Machine]) -> tuple[str, ...]:
     """Return the sizes worth trying for these machines: the next instance types if they share one, else factors."""
-    now = instance_type(machines[0].instance_type)
-    if now is None or any(m.instance_type != machines[0].instance_type for m in machines):
+    current_type = instance_type(machines[0].instance_type)
+    if current_type is None or any(m.instance_type != machines[0].instance_type for m in machines):
         return "1.5x-memory", "2x-memory", "2x-cpu", "1.5x", "2x", "4x"
-    series = _series(now.name)
+    series = _series(current_type.name)
     # EC2's compute, general and memory series of one generation differ only in memory per vCPU.
     related = {letter + series[1:] for letter in "cmr"} if re.match(r"[cmr]\d.*\.", series) else {series}
     larger = [
-        one.name
-        for one in instance_types(now.provider)
-        if _series(one.name) in related and one != now and one.cores >= now.cores and one.memory >= now.memory
+        candidate.name
+        for candidate in instance_types(current_type.provider)
+        if _series(candidate.name) in related
+        and candidate != current_type
+        and candidate.cores >= current_type.cores
+        and candidate.memory >= current_type.memory
     ]
     return tuple(larger[:6])

@@ -22,13 +22,13 @@ _NAMES = {
 def current_usage(snapshot: Snapshot, default_time: float) -> Usage:
     """Return one sample per node, pod and resource. `default_time` applies if no record has a timestamp."""
     # All samples get the same time. Otherwise the pods of a workload would not add up, and would look like a history.
-    at = max(_timestamps(snapshot), default=default_time)
+    sample_time = max(_timestamps(snapshot), default=default_time)
     series: list[Series] = []
     notes = []
     for kind, noun in (("NodeMetrics", "node"), ("PodMetrics", "pod")):
-        measured = [list(_series(record, at)) for record in snapshot.of(kind)]
-        series += [one for of_record in measured for one in of_record]
-        if invalid := sum(len(of_record) < len(_NAMES[kind]) for of_record in measured):
+        measured = [list(_series(record, sample_time)) for record in snapshot.of(kind)]
+        series += [sample for record_samples in measured for sample in record_samples]
+        if invalid := sum(len(record_samples) < len(_NAMES[kind]) for record_samples in measured):
             notes.append(f"{invalid} of {len(measured)} {kind} objects lack a valid CPU or memory value")
         if reason := snapshot.why_unread(kind):
             notes.append(f"current use of {'some ' if measured else ''}{noun}s is unknown: {reason}")
@@ -36,16 +36,16 @@ def current_usage(snapshot: Snapshot, default_time: float) -> Usage:
             notes.append(
                 f"current use of {noun}s is unknown: no {kind} objects; is metrics-server installed?"
             )
-    nodes = {one.labels.get("node") for one in series} - {None}
+    nodes = {sample.labels.get("node") for sample in series} - {None}
     if nodes and (missing := [node.name for node in snapshot.of("Node") if node.name not in nodes]):
         notes.append(f"the metrics API has no sample for {len(missing)} of the nodes, such as {missing[0]}")
     return Usage(tuple(series), tuple(notes))
 
 
 def _timestamps(snapshot: Snapshot) -> Iterator[float]:
-    for stamp in {text(record.get("timestamp")) for kind in _NAMES for record in snapshot.of(kind)}:
+    for timestamp in {text(record.get("timestamp")) for kind in _NAMES for record in snapshot.of(kind)}:
         with suppress(ValueError):
-            yield cells.timestamp(stamp).timestamp()
+            yield cells.timestamp(timestamp).timestamp()
 
 
 def _series(record: Record, at: float) -> Iterator[Series]:

@@ -9,7 +9,7 @@ from meshlab.review.interface import stated
 SHARED = "shared file system"
 """The `part` of a volume far larger than its claim: NFS and local volumes report their whole file system."""
 ETCD_QUOTA = 2_147_483_648.0
-"""Bytes; etcd's default --quota-backend-bytes."""
+"""The default of etcd's --quota-backend-bytes."""
 
 
 def stated_limit(topology: Topology, subject: str, resource: str, part: str = "") -> float:
@@ -37,7 +37,11 @@ def limit_of(topology: Topology, found: Measurement) -> float:
 
 def measurements(topology: Topology) -> list[Measurement]:
     """Return the measurements, except those of components that have been removed from the design."""
-    return [one for one in topology.inputs.measurements if one.subject in topology or not one.in_spec]
+    return [
+        measurement
+        for measurement in topology.inputs.measurements
+        if measurement.subject in topology or not measurement.in_spec
+    ]
 
 
 def resource_name(topology: Topology, found: Measurement) -> str:

@@ -1,4 +1,4 @@
-"""Decide what a series measures, and of which component, from its metric name, labels or legend."""
+"""Match a time series to a component and resource by its metric name, labels or legend."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ class Unmatched(ValueError):
 
 
 class Target(NamedTuple):
-    """What is measured. `part` is a volume of the spec or a mount point, and `claim` a PersistentVolumeClaim."""
+    """A measured resource. `part` is a volume of the spec or a mount point, and `claim` a PersistentVolumeClaim."""
 
     subject: str
     resource: str
@@ -120,22 +120,27 @@ class Matcher:
             self._all |= dict.fromkeys(("etcd", self._etcd.name), self._etcd)
 
     def match(self, series: Series) -> Match:
-        """Return what a series measures, or raise `Unmatched`."""
+        """Return the target and role of a series, or raise `UnusableSeriesError`."""
         metric = series.name.lower()
         labels = series.labels
         if metric not in METRICS and _EXPORTED.fullmatch(metric) and "used" not in metric.split("_"):
             raise Unmatched("this metric is not a measure of CPU, memory or storage use")
-        naming = [
+        label_values = [
             value for name, value in labels.items() if name not in _CONTEXT and not is_cluster_label(name)
         ]
-        legend = _slug(" ".join([metric, *naming]))
+        legend = _slug(" ".join([metric, *label_values]))
         stem = _slug(Path(series.file).stem)
         claim = labels.get("persistentvolumeclaim", "")
         component = self._component(series, legend, stem)
         name = component.name if component else "/".join(filter(None, (labels.get("namespace"), claim)))
         words = f"-{legend}-"
-        for own in (claim, labels.get("pod", ""), *(labels.get(key, "") for key in _NODE_LABELS), name):
-            words = words.replace(f"-{_slug(own)}-", "-")
+        for identifier in (
+            claim,
+            labels.get("pod", ""),
+            *(labels.get(key, "") for key in _NODE_LABELS),
+            name,
+        ):
+            words = words.replace(f"-{_slug(identifier)}-", "-")
         resource, role = METRICS.get(metric) or _meaning(
             series, component, set(words.split("-")), set(stem.split("-"))
         )
@@ -164,30 +169,30 @@ class Matcher:
         if claim := labels.get("persistentvolumeclaim"):
             return self._workload(_phrases(_slug(claim)), namespace) or self._by_role(claim, namespace)
         # node_exporter's series carry the exporter's own pod label.
-        of_node = series.name.lower().startswith(("node_", "node ")) and ":" not in series.name
-        if (pod := labels.get("pod")) and not of_node and "node-exporter" not in pod:
-            found = self._workload((re.sub(suffix, "", _slug(pod)) for suffix in _POD_SUFFIXES), namespace)
-            found = found or self._by_role(pod, namespace)
-            if found is None:
+        is_node_metric = series.name.lower().startswith(("node_", "node ")) and ":" not in series.name
+        if (pod := labels.get("pod")) and not is_node_metric and "node-exporter" not in pod:
+            workload = self._workload((re.sub(suffix, "", _slug(pod)) for suffix in _POD_SUFFIXES), namespace)
+            workload = workload or self._by_role(pod, namespace)
+            if workload is None:
                 raise Unmatched("the pod belongs to no workload of the spec")
-            return found
+            return workload
         if (
             self._etcd
             and "etcd" in (*stem.split("-"), *_slug(labels.get("job", "")).split("-"))
-            and not of_node
+            and not is_node_metric
         ):
             return self._workloads.get(_longest(legend, self._workloads), self._etcd)
         for key in ("workload", "application", "component"):
             if _slug(labels.get(key, "")) in self._all:
                 return self._all[_slug(labels[key])]
-        if of_node and set(legend.split("-")) <= _VOCABULARY | {"node"}:
+        if is_node_metric and set(legend.split("-")) <= _VOCABULARY | {"node"}:
             return self._machine_of_file(Path(series.file))
-        known: Mapping[str, Component] = self._machines if of_node else self._all
+        candidates: Mapping[str, Component] = self._machines if is_node_metric else self._all
         unknown = [word for word in legend.split("-") if word not in _VOCABULARY]
-        name = _longest(legend if unknown else f"{legend}-{stem}", known)
-        if name and not _inside_another_name(known[name], " ".join([series.name, *labels.values()])):
-            return known[name]
-        near = near_names("-".join(unknown), known)
+        name = _longest(legend if unknown else f"{legend}-{stem}", candidates)
+        if name and not _inside_another_name(candidates[name], " ".join([series.name, *labels.values()])):
+            return candidates[name]
+        near = near_names("-".join(unknown), candidates)
         raise Unmatched(
             "it names no machine or workload of the spec" + (f" (did you mean {near[0]!r}?)" if near else "")
         )
@@ -206,15 +211,15 @@ class Matcher:
         if _VAULT_POD.fullmatch(pod_or_claim):
             return self._workload(self._vault, namespace)
         # A chain on several machines has one StatefulSet per machine, so its pods are named like solana-1-0.
-        found = self._workload([re.sub(r"-\d+-0$", "", pod_or_claim)], namespace)
-        return found if found and found.role else None
+        workload = self._workload([re.sub(r"-\d+-0$", "", pod_or_claim)], namespace)
+        return workload if workload and workload.role else None
 
     def _workload(self, names: Iterable[str], namespace: str) -> Workload | None:
         for name in names:
             for spelling in (f"{namespace}-{name}", f"{name}-{namespace}", name):
-                found = self._workloads.get(spelling)
-                if found and (not namespace or found.namespace in (namespace, "default")):
-                    return found
+                workload = self._workloads.get(spelling)
+                if workload and (not namespace or workload.namespace in (namespace, "default")):
+                    return workload
         return None
 
 
@@ -223,7 +228,12 @@ def _meaning(series: Series, component: Component | None, words: set[str], file:
     if words & _NOT_USAGE:
         raise Unmatched("this metric is not a measure of CPU, memory or storage use")
     role = next(
-        (role for among in (words, file & _ROLES["free"]) for role, own in _ROLES.items() if own & among),
+        (
+            role
+            for tokens in (words, file & _ROLES["free"])
+            for role, keywords in _ROLES.items()
+            if keywords & tokens
+        ),
         "used",
     )
     role = "used" if ":" in series.name and role == "limit" else role  # recording rules keep "_total"
@@ -231,8 +241,8 @@ def _meaning(series: Series, component: Component | None, words: set[str], file:
         role = "size"
     if {"persistentvolumeclaim", "mountpoint"} & set(series.labels):
         return "storage", role
-    for among in (words, {series.unit}, file):
-        named = [resource for resource, own in _RESOURCES.items() if own & among]
+    for tokens in (words, {series.unit}, file):
+        named = [resource for resource, keywords in _RESOURCES.items() if keywords & tokens]
         if len(named) == 1:
             return named[0], role
     if isinstance(component, RaftGroup) or "size" in words:
@@ -250,10 +260,14 @@ def _inside_another_name(component: Component, text: str) -> bool:
     """Return whether a workload's name occurs only within longer names, as ``web`` does in ``web-admin``."""
     if not isinstance(component, Workload):
         return False
-    own = _VOCABULARY | set(component.name.split("-")) | {volume.name for volume in component.claims}
+    expected_words = (
+        _VOCABULARY | set(component.name.split("-")) | {volume.name for volume in component.claims}
+    )
     names = [name for name in re.findall(r"[a-z0-9-]+", text.lower()) if component.name in name]
     word = re.compile(r"(?=.*[aeiou])[a-z]+")  # generated pod suffixes have no vowels
-    return bool(names) and all(any(map(word.fullmatch, set(name.split("-")) - own)) for name in names)
+    return bool(names) and all(
+        any(map(word.fullmatch, set(name.split("-")) - expected_words)) for name in names
+    )
 
 
 def _slug(text: str) -> str:

@@ -30,15 +30,19 @@ def measure(
     matcher = Matcher(topology)
     groups: dict[Target, list[tuple[Match, Series]]] = {}
     unused: dict[tuple[str, str], list[Series]] = {}
-    for one in _joined(series):
-        if one.labels.get("fstype") in _VIRTUAL or one.labels.get("mode") in ("idle", "iowait", "steal"):
+    for time_series in _joined(series):
+        if time_series.labels.get("fstype") in _VIRTUAL or time_series.labels.get("mode") in (
+            "idle",
+            "iowait",
+            "steal",
+        ):
             continue
         try:
-            match = matcher.match(one)
-            groups.setdefault(match.target, []).append((match, one))
+            match = matcher.match(time_series)
+            groups.setdefault(match.target, []).append((match, time_series))
         except Unmatched as reason:
-            unused.setdefault((one.file, str(reason)), []).append(one)
-    found = []
+            unused.setdefault((time_series.file, str(reason)), []).append(time_series)
+    measurements = []
     steps = Steps(len(groups), progress)
     mounts: dict[tuple[str, str], str] = {}
     for target, group in sorted(groups.items(), key=lambda item: (item[0][:2], len(item[0].part), item[0])):
@@ -48,16 +52,16 @@ def measure(
         if device and mounts.setdefault((target.subject, device), target.part) != target.part:
             continue  # a bind mount of a file system that is already measured
         try:
-            found.append(_measurement(topology, target, _preferring_history(group)))
+            measurements.append(_measurement(topology, target, _preferring_history(group)))
         except Unmatched as reason:
             unused.setdefault((first.file, str(reason)), []).append(first)
     steps.end()
-    return tuple(found), tuple(_note(reason, left) for (_, reason), left in unused.items())
+    return tuple(measurements), tuple(_note(reason, skipped) for (_, reason), skipped in unused.items())
 
 
 def _preferring_history(group: list[tuple[Match, Series]]) -> list[tuple[Match, Series]]:
     """Drop samples of the metrics API where there is a history. They are measured differently and would distort it."""
-    history = [(match, one) for match, one in group if one.labels.get("job") != METRICS_API]
+    history = [(match, series) for match, series in group if series.labels.get("job") != METRICS_API]
     return history if any(match.role != "limit" for match, _ in history) else group
 
 
@@ -70,11 +74,13 @@ def _note(reason: str, series: Sequence[Series]) -> str:
 def _joined(series: Iterable[Series]) -> Iterator[Series]:
     """Join the parts of series that were queried in several time ranges."""
     parts: dict[object, list[Series]] = {}
-    for one in series:
-        parts.setdefault((one.file, one.name, one.unit, *sorted(one.labels.items())), []).append(one)
-    for same in parts.values():
-        times, values = _combined([(one.times, one.values) for one in same], np.maximum)
-        yield replace(same[0], times=times, values=values)
+    for segment in series:
+        parts.setdefault(
+            (segment.file, segment.name, segment.unit, *sorted(segment.labels.items())), []
+        ).append(segment)
+    for segments in parts.values():
+        times, values = _combined([(segment.times, segment.values) for segment in segments], np.maximum)
+        yield replace(segments[0], times=times, values=values)
 
 
 def _combined(parts: Sequence[Samples], how: np.ufunc, step: float = 0.0) -> Samples:
@@ -87,37 +93,41 @@ def _combined(parts: Sequence[Samples], how: np.ufunc, step: float = 0.0) -> Sam
 
 
 def _measurement(topology: Topology, target: Target, group: Sequence[tuple[Match, Series]]) -> Measurement:
-    # "size" is the capacity beside a used or free amount, and otherwise the amount of data.
-    size = "limit" if any(match.role in ("used", "free") for match, _ in group) else "used"
-    group = [(match._replace(role=size) if match.role == "size" else match, one) for match, one in group]
-    limits = [(one.times, one.values) for match, one in group if match.role == "limit"]
+    # "size" means capacity if there is also a used or free series, and otherwise the amount of data.
+    size_role = "limit" if any(match.role in ("used", "free") for match, _ in group) else "used"
+    group = [
+        (match._replace(role=size_role) if match.role == "size" else match, series) for match, series in group
+    ]
+    limits = [(series.times, series.values) for match, series in group if match.role == "limit"]
     stated = stated_limit(topology, *target[:3])
     capacity = _combined(limits, np.minimum) if limits else (np.zeros(1), np.array([stated]))
     usable = [pair for pair in group if pair[0].role in ("used", "counter")]
     usable = usable or [pair for pair in group if pair[0].role == "free"]
-    # cAdvisor reports each pod's total beside its containers.
+    # cAdvisor reports each pod's total in addition to its containers.
     usable = [pair for pair in usable if pair[1].labels.get("container", "") not in ("", "POD")] or usable
     if not usable:
         raise Unmatched("it is a limit without a matching usage series")
     if not capacity[1][-1] and target.subject not in topology:
         raise Unmatched("the volume belongs to no workload of the spec, and its capacity was not measured")
-    gaps = np.concatenate([np.diff(one.times) for _, one in usable])
+    gaps = np.concatenate([np.diff(series.times) for _, series in usable])
     step = float(np.round(np.median(gaps))) if len(gaps) and len(usable) > 1 else 0.0
     pods: dict[str, dict[object, list[Samples]]] = {}
-    for match, one in usable:
+    for match, series in usable:
         summand = (
-            () if target.resource == "storage" else tuple(map(one.labels.get, ("container", "cpu", "mode")))
+            ()
+            if target.resource == "storage"
+            else tuple(map(series.labels.get, ("container", "cpu", "mode")))
         )
-        pods.setdefault(match.pod, {}).setdefault(summand, []).append(_used(match, one, capacity))
+        pods.setdefault(match.pod, {}).setdefault(summand, []).append(_used(match, series, capacity))
     if len(pods) > 1:
         pods.pop("", None)
-    each = [
+    per_pod = [
         _combined([_combined(s, np.maximum, step) for s in pod.values()], np.add) for pod in pods.values()
     ]
-    times, values = _total(each)
+    times, values = _total(per_pod)
     if not len(times):
         raise Unmatched("a counter needs at least two samples")
-    peak = max(float(v[t >= times[-1] - _WEEK].max(initial=0.0)) for t, v in each)
+    peak = max(float(v[t >= times[-1] - _WEEK].max(initial=0.0)) for t, v in per_pod)
     component = component_of(topology, target.subject)
     if isinstance(component, Workload) and target.resource != "storage" and "" in pods:
         peak /= max(len(component.bound), 1)

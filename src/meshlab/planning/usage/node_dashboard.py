@@ -34,30 +34,30 @@ def from_node_dashboard(series: Sequence[Series]) -> list[Series]:
         The export lacks the columns that show total use.
     """
     nodes: dict[object, list[Series]] = {}
-    for one in series:
-        labels = frozenset(item for item in one.labels.items() if item[0] != "mountpoint")
-        nodes.setdefault(labels, []).append(one)
-    return [one for columns in nodes.values() for one in _panel(columns)]
+    for column in series:
+        labels = frozenset(item for item in column.labels.items() if item[0] != "mountpoint")
+        nodes.setdefault(labels, []).append(column)
+    return [column for columns in nodes.values() for column in _panel(columns)]
 
 
 def _panel(series: list[Series]) -> list[Series]:
     first = series[0]
     title = re.sub(r"[\W_]+", " ", Path(first.file).stem.lower())
-    columns = {one.name.lower(): one for one in series}
-    modes = {found[1]: one for name, one in columns.items() if (found := _CPU_MODE.fullmatch(name))}
-    if any(one.name.lower().startswith(("busy ", "system - processes")) for one in modes.values()):
+    columns = {item.name.lower(): item for item in series}
+    modes = {match[1]: item for name, item in columns.items() if (match := _CPU_MODE.fullmatch(name))}
+    if any(item.name.lower().startswith(("busy ", "system - processes")) for item in modes.values()):
         return [_cpu(modes)]
     if any(name.startswith("apps - memory used") for name in columns):
         message = "the detailed memory panel does not show how much memory is reclaimable"
         raise InputError.single(first.file, message, 'export "Memory Basic" instead', first.line)
-    memory = {name.removeprefix("ram "): one for name, one in columns.items()}
+    memory = {name.removeprefix("ram "): item for name, item in columns.items()}
     if "cache + buffer" in memory or ("memory basic" in title and memory.keys() & {"total", "used", "free"}):
         if "used" not in memory:
             raise InputError.single(
                 first.file, "the column for used memory is missing", _EXPORT_ALL, first.line
             )
         return [replace(memory[column], name=name) for column, name in _MEMORY.items() if column in memory]
-    if all(_MOUNT.fullmatch(one.name) for one in series):
+    if all(_MOUNT.fullmatch(item.name) for item in series):
         filesystems = list(_filesystems(series, title))
         if not filesystems:
             message = f"it has only boot or virtual file systems, such as {first.name}"
@@ -77,7 +77,7 @@ def _cpu(modes: Mapping[str, Series]) -> Series:
         message = f"total CPU use is unknown without the columns for {' and '.join(missing)} time"
         raise InputError.single(first.file, message, _EXPORT_ALL, first.line)
     times = reduce(np.intersect1d, (modes[mode].times for mode in ("system", "user", "idle")))
-    values = {mode: np.interp(times, one.times, one.values) for mode, one in modes.items()}
+    values = {mode: np.interp(times, item.times, item.values) for mode, item in modes.items()}
     total = np.sum(list(values.values()), axis=0)
     busy = np.sum([column for mode, column in values.items() if mode not in _NOT_BUSY], axis=0)
     valid = total > 0
@@ -88,11 +88,11 @@ def _cpu(modes: Mapping[str, Series]) -> Series:
 
 
 def _filesystems(series: Sequence[Series], title: str) -> Iterator[Series]:
-    names = {one.name for one in series}
+    names = {raw_column.name for raw_column in series}
     has_var = any(name.partition(" - ")[0] == "/var" for name in names)
     default = "available" if re.search(r"\b(available|avail|free)\b", title) else "used"
-    for one in series:
-        mount, _, suffix = one.name.partition(" - ")
+    for raw_column in series:
+        mount, _, suffix = raw_column.name.partition(" - ")
         if _SYSTEM_MOUNT.fullmatch(mount):
             continue
         if suffix == "Free" and names & {mount, f"{mount} - Available"}:
@@ -100,14 +100,14 @@ def _filesystems(series: Sequence[Series], title: str) -> Iterator[Series]:
         role = suffix.lower().replace("size", "capacity")
         if not role:
             role = "available" if f"{mount} - Free" in names else default
-        column = _as_share(one) if "used basic" in title else one
+        column = _as_share(raw_column) if "used basic" in title else raw_column
         if role == "available":
             always_full = not column.values.any()
         else:
             always_full = column.unit == "share" and column.values.min() >= 1
         if mount == "/" and has_var and always_full:
             continue  # Talos' root is a read-only image
-        yield replace(column, name=f"node disk {role}", labels={**one.labels, "mountpoint": mount})
+        yield replace(column, name=f"node disk {role}", labels={**raw_column.labels, "mountpoint": mount})
 
 
 def _is_unnamed_percentage(series: Series) -> bool:

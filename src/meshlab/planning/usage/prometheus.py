@@ -76,7 +76,7 @@ def query_usage(
     step = 3_600 * max(min_step_hours, round(history / 3_600 / _POINTS))
     points = range(int(end) - int(history // step) * step, int(end) + 1, step)
     steps = Steps(len(QUERIES), progress)
-    found: list[Series] = []
+    collected: list[Series] = []
     notes: list[str] = []
     failures: dict[str, list[str]] = {}
     for name, query in QUERIES.items():
@@ -91,12 +91,12 @@ def query_usage(
                 raise
             failures.setdefault(str(error), []).append(name)
         require_one_cluster(series)
-        found += map(_with_claim_labels, series) if name == _VOLUME_USED else series
+        collected += map(_with_claim_labels, series) if name == _VOLUME_USED else series
     steps.end()
-    require_one_cluster(found)
+    require_one_cluster(collected)
     notes += [f"incomplete history of {', '.join(names)}: {reason}" for reason, names in failures.items()]
-    usage = Usage(tuple(found), tuple(dict.fromkeys(notes)))
-    if not found and not failures:
+    usage = Usage(tuple(collected), tuple(dict.fromkeys(notes)))
+    if not collected and not failures:
         message = "; ".join([f"no usage metrics in the {history / 86_400:.3g} days queried", *usage.notes])
         hint = "it must scrape the kubelet, node_exporter or etcd"
         if client.selector:

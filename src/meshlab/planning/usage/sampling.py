@@ -28,7 +28,7 @@ def score(quantile: float) -> float:
 
 
 def line_at(trend: Trend, day: date, scores: Any = 0.0) -> tuple[Any, Any]:
-    """Return the level on `day` and the daily growth, for one `score` or an array of them."""
+    """Return the level on `day` and the daily growth, for one or many scores (see `quantile_to_score`)."""
     daily = trend.slope + scores * trend.slope_margin
     return trend.level + scores * trend.level_margin + daily * (day - last_day(trend)).days, daily
 

@@ -46,13 +46,15 @@ def select(series: Sequence[Series], selector: Selector) -> list[Series]:
     """
     selected = list(series)
     for matcher in selector:
-        pairs = [(one, _value(one, matcher.label)) for one in selected]
-        files = {one.file for one, value in pairs if value}
+        pairs = [(candidate, _value(candidate, matcher.label)) for candidate in selected]
+        files = {candidate.file for candidate, value in pairs if value}
         if files and not any(matcher.matches(value) for _, value in pairs):
             values = ", ".join(sorted({f'"{value}"' for _, value in pairs if value})[:12])
             hint = f"label {matcher.label} has the values {values}"
             raise InputError.single(min(files), f"no series matches {matcher}", hint)
-        selected = [one for one, value in pairs if one.file not in files or matcher.matches(value)]
+        selected = [
+            candidate for candidate, value in pairs if candidate.file not in files or matcher.matches(value)
+        ]
     return selected
 
 
@@ -62,9 +64,11 @@ def _value(series: Series, label: str) -> str:
 
 def require_one_cluster(series: Sequence[Series]) -> None:
     """Raise an `InputError` that names the distinguishing label if the series come from several clusters."""
-    mixed = mixed_clusters([Sampled(one.name, one.labels, one.times) for one in series])
+    mixed = mixed_clusters(
+        [Sampled(candidate.name, candidate.labels, candidate.times) for candidate in series]
+    )
     if mixed:
-        files = {one.file for one in series}
+        files = {candidate.file for candidate in series}
         raise mixed.error(files.pop() if len(files) == 1 else "usage")
     # Within one cluster, an object cannot have two sizes at once. This finds cluster labels of any name.
     for first, second in _pairs_of_one_object(series):
@@ -76,7 +80,9 @@ def require_one_cluster(series: Sequence[Series]) -> None:
         if first.file != second.file:  # one query may have dropped labels that the other kept
             labels = [name for name in labels if name in first.labels and name in second.labels]
         if labels and _disagree(first, second):
-            values = {one.labels.get(labels[0], "") for one in series if one.name == first.name}
+            values = {
+                candidate.labels.get(labels[0], "") for candidate in series if candidate.name == first.name
+            }
             raise MixedClusters(labels[0], tuple(sorted(values))).error(first.file)
         # Memory is not compared across files: an export's samples differ from the hourly peaks of a query.
         if first.file != second.file and "memory" not in first.name and _disagree(first, second):
@@ -86,12 +92,14 @@ def require_one_cluster(series: Sequence[Series]) -> None:
 
 def _pairs_of_one_object(series: Sequence[Series]) -> Iterator[tuple[Series, Series]]:
     objects: dict[tuple[str | None, ...], list[Series]] = {}
-    for one in series:
+    for candidate in series:
         for prefix, identity in _IDENTITY.items():
-            if one.name.startswith(prefix) and identity[0] in one.labels:
-                objects.setdefault((one.name, *map(one.labels.get, identity)), []).append(one)
-    for same in objects.values():
-        yield from combinations(same[:_MAX_COMPARED], 2)
+            if candidate.name.startswith(prefix) and identity[0] in candidate.labels:
+                objects.setdefault((candidate.name, *map(candidate.labels.get, identity)), []).append(
+                    candidate
+                )
+    for group in objects.values():
+        yield from combinations(group[:_MAX_COMPARED], 2)
 
 
 def _disagree(first: Series, second: Series) -> bool:

@@ -98,26 +98,26 @@ def read_series(path: str | Path) -> Usage:
     notes: list[str] = []
     if re.match(r"\s*[\[{]", text):
         documents = parse_json_documents(text, file)
-        found = [one for document in documents for one in from_result(document, file)]
-        notes = [f"{Path(file).name}: {note}" for one in documents for note in response_warnings(one)]
+        series = [item for document in documents for item in from_result(document, file)]
+        notes = [f"{Path(file).name}: {note}" for item in documents for note in response_warnings(item)]
     else:
-        found = _from_table(parse_table(text, file, _COLUMNS))
-    if not found:
+        series = _from_table(parse_table(text, file, _COLUMNS))
+    if not series:
         raise InputError.single(file, "contains no samples", "check the query and its time range")
-    return Usage(tuple(found), tuple(notes))
+    return Usage(tuple(series), tuple(notes))
 
 
 def write_series(usage: Usage, path: Path) -> None:
     """Write series in bytes or cores as a Prometheus range result. The notes become its warnings."""
     result: list[dict[str, Any]] = [
         {
-            "metric": {"__name__": one.name, **one.labels},
+            "metric": {"__name__": series.name, **series.labels},
             "values": [
                 [round(time), f"{value:.15g}"]
-                for time, value in zip(one.times.tolist(), one.values.tolist(), strict=True)
+                for time, value in zip(series.times.tolist(), series.values.tolist(), strict=True)
             ],
         }
-        for one in usage.series
+        for series in usage.series
     ]
     data = {"resultType": "matrix", "result": result}
     document = {"status": "success", "warnings": usage.notes, "data": data}
@@ -134,10 +134,10 @@ def from_frame(frame: pd.DataFrame | pd.Series[float]) -> list[Series]:
     dated = table.index.inferred_type in ("datetime64", "datetime", "date", "period")
     table = table.rename_axis("time") if dated else table
     text = table.to_csv(index=any(name and name not in table.columns for name in table.index.names))
-    found = _from_table(parse_table(text, "usage", _COLUMNS))
-    if not found:
+    series = _from_table(parse_table(text, "usage", _COLUMNS))
+    if not series:
         raise InputError.single("usage", "the DataFrame contains no samples")
-    return found
+    return series
 
 
 def from_result(document: Any, file: str, name: str = "") -> Iterator[Series]:
@@ -156,9 +156,9 @@ def from_result(document: Any, file: str, name: str = "") -> Iterator[Series]:
         except (KeyError, TypeError, ValueError, AttributeError, OverflowError):
             hint = "save the response of /api/v1/query_range, with `metric` and `values` for each series"
             raise InputError.single(file, f"entry {index} is not a Prometheus series", hint) from None
-        own = labels.pop("__name__", "")
+        metric_name = labels.pop("__name__", "")
         if len(times):
-            yield Series(name or own, labels, times, values, file)
+            yield Series(name or metric_name, labels, times, values, file)
 
 
 def _ordered(samples: Sequence[tuple[float, float]]) -> tuple[Values, Values]:
@@ -170,23 +170,23 @@ def _ordered(samples: Sequence[tuple[float, float]]) -> tuple[Values, Values]:
 
 def _from_table(table: CsvTable) -> list[Series]:
     """Return one series per numeric column and combination of text columns, which covers wide and long tables."""
-    stamps = _times(table)
-    others = [
+    timestamps = _times(table)
+    data_columns = [
         c
         for c in table.columns
         if c not in ("time", "date", "unit", "note", "notes", "comment", "remarks", "source")
     ]
-    numeric = [c for c in others if not _is_label(c) and _is_numeric(table, c)]
-    texts = [c for c in others if c not in numeric]
+    numeric = [c for c in data_columns if not _is_label(c) and _is_numeric(table, c)]
+    label_columns = [c for c in data_columns if c not in numeric]
     groups: dict[tuple[str, ...], list[TableRow]] = {}
     for row in table.rows:
-        groups.setdefault(tuple(row[column] for column in texts), []).append(row)
-    found = []
+        groups.setdefault(tuple(row[column] for column in label_columns), []).append(row)
+    series = []
     problems: list[Problem] = []
     headers = dict(zip(table.columns, table.headers, strict=True))
     for key, rows in groups.items():
         for column in numeric:
-            labels = {name: value for name, value in zip(texts, key, strict=True) if value}
+            labels = {name: value for name, value in zip(label_columns, key, strict=True) if value}
             title = f"{labels.pop('metric', '')} {re.sub(r'(?i)^value( #.)?$', '', headers[column])}"
             for text in (title, *key):
                 labels |= dict(_LABEL.findall(text))
@@ -208,15 +208,15 @@ def _from_table(table: CsvTable) -> list[Series]:
                     if len(units) > 1 and unit:
                         units.remove(unit)
                         raise ValueError(f"the unit of {row[column]!r} does not match the earlier rows")
-                    samples.append((stamps[row.line], value))
+                    samples.append((timestamps[row.line], value))
                 except ValueError as error:
                     problems.append(table.problem(row, f"column {headers[column][:60]!r}: {error}"))
             if samples:
-                line = rows[0].line if texts else table.header_line
+                line = rows[0].line if label_columns else table.header_line
                 unit = unsupported or max(units, default="")
-                found.append(Series(name, labels, *_ordered(samples), table.file, line, unit))
+                series.append(Series(name, labels, *_ordered(samples), table.file, line, unit))
     raise_problems(sorted(problems))
-    return found
+    return series
 
 
 def _is_label(column: str) -> bool:
@@ -267,10 +267,10 @@ def _unit(text: str) -> tuple[float, str] | None:
 
 
 def _value(text: str, default: str, decimal: str) -> tuple[float, str]:
-    value, own = cells.amount(text, decimal)
-    unit = _unit(own or default)
+    value, cell_unit = cells.amount(text, decimal)
+    unit = _unit(cell_unit or default)
     if unit is None:
-        raise ValueError(f"unknown unit {own or default!r}; use bytes (such as GiB), cores or %")
+        raise ValueError(f"unknown unit {cell_unit or default!r}; use bytes (such as GiB), cores or %")
     if value < 0 or not math.isfinite(value * unit[0]):
         raise ValueError(f"{text!r} is out of range")
     return value * unit[0], unit[1]

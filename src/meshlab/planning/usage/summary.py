@@ -1,4 +1,4 @@
-"""Measured use beside requests and limits, and the caveats of a forecast from measurements."""
+"""Compare measured usage with requests and limits, and list the caveats of forecasts based on it."""
 
 from __future__ import annotations
 
@@ -34,35 +34,42 @@ class UsageRow:
 
     def to_dict(self) -> dict[str, Any]:
         """Return JSON data in cores or bytes. Growth is None if the history is too short."""
-        found = self.measurement
-        trend = asdict(found.trend)
+        measurement = self.measurement
+        trend = asdict(measurement.trend)
         return {
-            "component": found.subject,
+            "component": measurement.subject,
             "resource": self.resource,
-            "unit": "cores" if found.resource == "cores" else "B",
+            "unit": "cores" if measurement.resource == "cores" else "B",
             "requested": self.requested,
-            "peak": found.peak,
+            "peak": measurement.peak,
             "limit": self.limit,
-            "growth_per_day": found.trend.slope if found.trend.fitted else None,
+            "growth_per_day": measurement.trend.slope if measurement.trend.fitted else None,
             **{key: trend[key] for key in ("history_days", "pattern", "steps")},
-            "last_sample": str(last_day(found.trend)),
-            "source": found.source.removesuffix(" [M]"),
+            "last_sample": str(last_day(measurement.trend)),
+            "source": measurement.source.removesuffix(" [M]"),
         }
 
 
 def usage_rows(topology: Topology) -> tuple[UsageRow, ...]:
     """Return one row per measurement."""
     rows = []
-    for found in measurements(topology):
-        component = component_of(topology, found.subject)
+    for measurement in measurements(topology):
+        component = component_of(topology, measurement.subject)
         requested = None
         if isinstance(component, Workload):
             sizes = {volume.name: volume.size for volume in component.claims}
-            requested = sizes.get(found.part) if found.part else getattr(component, found.resource)
+            requested = (
+                sizes.get(measurement.part) if measurement.part else getattr(component, measurement.resource)
+            )
         elif isinstance(component, Machine):
-            requested = place(topology).requested(component.name).get(found.resource)
+            requested = place(topology).requested(component.name).get(measurement.resource)
         rows.append(
-            UsageRow(found, resource_name(topology, found), requested, limit_of(topology, found) or None)
+            UsageRow(
+                measurement,
+                resource_name(topology, measurement),
+                requested,
+                limit_of(topology, measurement) or None,
+            )
         )
     return tuple(rows)
 
@@ -73,14 +80,17 @@ def usage_warnings(rows: Sequence[UsageRow]) -> Iterator[str]:
         if row.limit and row.measurement.peak > NEARLY_FULL * row.limit:
             verb = "is" if row.measurement.trend.pattern == "current" else "peaked"
             yield f"{row.label} {verb} at {row.measurement.peak / row.limit:.0%} of its limit"
-    if over := [
-        r.label for r in rows if not r.limit and r.requested is not None and r.measurement.peak > r.requested
-    ]:
+    over = [
+        row.label
+        for row in rows
+        if not row.limit and row.requested is not None and row.measurement.peak > row.requested
+    ]
+    if over:
         yield f"measured use exceeds the request: {first_few(over)}"
 
 
 def usage_notes(rows: Sequence[UsageRow], day: date, horizon_days: float) -> Iterator[str]:
-    """Yield what a reader needs to know before trusting the measured forecasts."""
+    """Yield the caveats of the measured forecasts."""
     notes: dict[str, list[str]] = {}
     for row in rows:
         trend = row.measurement.trend

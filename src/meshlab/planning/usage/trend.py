@@ -42,7 +42,7 @@ def fit_trend(times: Values, values: Values) -> Trend:
     if len(times) == 1:
         return Trend(end, 0.0, float(values[0]), pattern="current")
     span = -float(days[0])
-    at, peaks = _peaks(days, values, 1.0)
+    peak_days, peaks = _peaks(days, values, 1.0)
     if len(peaks) < MIN_PEAKS or span + np.median(np.diff(days)) < MIN_DAYS - 0.01:
         return Trend(end, span, float(values[days > -1].max()), pattern="too-short")
     pattern = "steady"
@@ -57,21 +57,21 @@ def fit_trend(times: Values, values: Values) -> Trend:
         pattern = "sawtooth"
         window = max(1.0, float(np.median(cycles)))
     if window > 1.05:
-        at, peaks, noise = _cycle_peaks(days, values, drops)
-    elif noise := _weekly_noise(at, peaks):
+        peak_days, peaks, noise = _cycle_peaks(days, values, drops)
+    elif noise := _weekly_noise(peak_days, peaks):
         pattern = "weekly"
         window = 7.0
-        at, peaks = _peaks(at, peaks, window, least=1.0)
-    at = at[-MAX_PEAKS:]
+        peak_days, peaks = _peaks(peak_days, peaks, window, least=1.0)
+    peak_days = peak_days[-MAX_PEAKS:]
     peaks = peaks[-MAX_PEAKS:]
     spikes = np.zeros(len(peaks))
     if len(peaks) >= MIN_DAYS:
-        spikes = _spikes(at, peaks, float(values[-1]))
-        peaks, steps = _without_steps(at, peaks - spikes)
-    level, slope, level_margin, slope_margin = _local_trend(at, peaks, noise)
-    unseen = max(1.0, 28 / span) ** 0.5  # less than four weeks understates how much usage varies
-    level_margin = unseen * level_margin + float(np.quantile(spikes, 0.95))
-    slope_margin = unseen * slope_margin
+        spikes = _spikes(peak_days, peaks, float(values[-1]))
+        peaks, steps = _without_steps(peak_days, peaks - spikes)
+    level, slope, level_margin, slope_margin = _local_trend(peak_days, peaks, noise)
+    inflation = max(1.0, 28 / span) ** 0.5  # less than four weeks understates how much usage varies
+    level_margin = inflation * level_margin + float(np.quantile(spikes, 0.95))
+    slope_margin = inflation * slope_margin
     return Trend(end, span, max(level, 0.0), slope, level_margin, slope_margin, pattern, window, steps)
 
 
@@ -87,18 +87,19 @@ def _peaks(days: Values, values: Values, window: float, least: float = 0.7) -> t
 
 
 def _deviation(values: Values) -> float:
+    """Estimate the standard deviation from the median absolute deviation."""
     return 1.4826 * float(np.median(np.abs(values - np.median(values))))
 
 
 def _prunings(days: Values, values: Values) -> NDArray[np.intp]:
     """Return the index before each drop of a sawtooth: repeated sudden falls with a steady rise between them."""
-    none = np.array([], dtype=np.intp)
+    no_drops = np.array([], dtype=np.intp)
     change = np.diff(values)
     falling = change < min(np.median(change) - _OUTLIER * _deviation(change), 0.0)
     first = np.flatnonzero(falling & ~np.append(False, falling[:-1]))
     last = np.flatnonzero(falling & ~np.append(falling[1:], False)) + 1
     if len(first) < 2:
-        return none
+        return no_drops
     # A spike or a dip of one sample has no lasting depth.
     before = np.minimum(values[first], values[np.maximum(first - 1, 0)])
     depth = before - np.maximum(values[last], values[np.minimum(last + 1, len(values) - 1)])
@@ -108,10 +109,10 @@ def _prunings(days: Values, values: Values) -> NDArray[np.intp]:
     last = last[deep]
     fall = fall[deep]
     if len(first) < 2:
-        return none
+        return no_drops
     cycle = days[first[-1]] - days[first[0]]
     if len(first) == 2 and max(days[first[0]] - days[0], -days[first[1]]) > 2.1 * cycle:
-        return none
+        return no_drops
     ramps = [
         b - a >= 2
         and values[b] - values[a] > 0.4 * np.median(fall)
@@ -119,7 +120,7 @@ def _prunings(days: Values, values: Values) -> NDArray[np.intp]:
         and np.corrcoef(days[a : b + 1], values[a : b + 1])[0, 1] > 0.8
         for a, b in zip(last, first[1:], strict=False)
     ]
-    return first if np.mean(ramps) > 0.6 else none
+    return first if np.mean(ramps) > 0.6 else no_drops
 
 
 def _cycle_peaks(days: Values, values: Values, drops: NDArray[np.intp]) -> tuple[Values, Values, float]:
@@ -147,8 +148,8 @@ def _weekly_noise(at: Values, peaks: Values) -> float:
         for x in (curve, np.hstack([curve, weekdays]))
     )
     variance = weekly / (len(at) - 9) + (1e-6 * np.abs(peaks).max()) ** 2
-    found = plain > 2 * weekly and fdtrc(6, len(at) - 9, (plain - weekly) / 6 / variance) < 0.002
-    return float(np.sqrt(variance)) if found else 0.0
+    is_significant = plain > 2 * weekly and fdtrc(6, len(at) - 9, (plain - weekly) / 6 / variance) < 0.002
+    return float(np.sqrt(variance)) if is_significant else 0.0
 
 
 def _spikes(at: Values, peaks: Values, last: float) -> Values:
@@ -209,8 +210,10 @@ def _local_trend(at: Values, peaks: Values, noise: float) -> tuple[float, float,
     squares = solved[:, :, 0] @ y + 2 * (noise / scale) ** 2
     weights = softmax(_LOG_PRIOR - 0.5 * np.linalg.slogdet(past)[1] - 0.5 * freedom * np.log(squares))
     means = np.einsum("mij,mi->jm", cross, solved[:, :, 0])
-    left = np.einsum("mjj->jm", covariance[:, n:, n:]) - np.einsum("mij,mij->jm", cross, solved[:, :, 1:])
-    spreads = np.sqrt(np.maximum(left, 1.0) * squares / freedom)
+    posterior_variance = np.einsum("mjj->jm", covariance[:, n:, n:]) - np.einsum(
+        "mij,mij->jm", cross, solved[:, :, 1:]
+    )
+    spreads = np.sqrt(np.maximum(posterior_variance, 1.0) * squares / freedom)
     centres = means @ weights
     margins = []
     for centre, mean, spread in zip(centres, means, spreads, strict=True):

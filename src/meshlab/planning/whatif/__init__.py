@@ -1,4 +1,4 @@
-"""What if it were changed a little: a few numbers turned, and the answers at once."""
+"""Interactive what-if analysis of growth, load, inter-site latency and worker count. Start with `evaluator`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The latency of a changed design in few worlds, held against the thorough answer of the design as it is."""
+"""Estimate a changed design's latency by scaling the current design's precise result."""
 
 from __future__ import annotations
 
@@ -11,26 +11,28 @@ if TYPE_CHECKING:
 
 
 def held_against(plan: Latency, before: Latency, now: Latency) -> Latency:
-    """Gives the plan's latency times what a change does to it.
+    """Scale the precise latency by the relative effect of a change.
 
     Parameters
     ----------
-    plan
-        The design as it is, in the plan's worlds.
-    before, now
-        The design as it is and the changed one, in the same few worlds.
+    precise
+        The current design, at the plan's sample count.
+    before, after
+        The current and the changed design, on the same small set of samples.
 
     Notes
     -----
-    Few worlds alone would move numbers that no change touches: half of the clients of an API server are near it and
-    half are far, so that the median of all lies in the gap between the two, and jumps over it with the sample. What
-    the change does is seen on the same worlds before and after. A ratio, since ways scale with the distance, and
-    no latency may become negative; where there is none (no way, a station saturated), the few worlds' own.
+    A small sample alone would shift values that the change does not affect. For example, if half of an API
+    server's clients are near and half are far, the median jumps between the two groups. Paired samples isolate
+    the effect of the change.
+
+    A ratio is used because path latency scales with distance and must not become negative. If the ratio is
+    undefined (no route, or a saturated stage), `after` is returned unchanged.
     """
     if replace(now, load=plan.load) == replace(before, load=plan.load):
         return replace(plan, load=now.load)
     if now.saturated or not all(
-        math.isfinite(one.p99.value) and one.p50.value for one in (plan, before, now)
+        math.isfinite(latency.p99.value) and latency.p50.value for latency in (plan, before, now)
     ):
         return now
     dominant = plan.dominant if now.dominant == before.dominant else now.dominant

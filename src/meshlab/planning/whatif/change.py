@@ -1,4 +1,4 @@
-"""A change of a design in a few numbers, and the design that it gives."""
+"""The parameters of a what-if change, and how they modify a topology."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from meshlab.planning.explore.workers import another_worker
 
 @dataclass(frozen=True)
 class Change:
-    """What is turned.
+    """The adjustable parameters of a what-if analysis.
 
-    ``growth``: how many times as fast as the table's everything grows. ``load``: requests a second of each kind.
-    ``distance``: how many times as long the ways between sites take. ``workers``: how many more there are, each a
-    twin of one that is there, with a second replica of what runs on that.
+    ``growth`` multiplies all growth rates. ``load`` is the rate per second of each request type. ``distance``
+    multiplies inter-site latency. ``workers`` is the number of added workers; each copies an existing worker
+    and runs another replica of its chain nodes.
     """
 
     growth: float = 1.0
@@ -24,12 +24,11 @@ class Change:
 
     @property
     def design(self) -> Change:
-        """That part of it which changes the design itself."""
+        """The part of the change that affects the topology."""
         return Change(distance=self.distance, workers=self.workers)
 
 
 def crossing(topology: Topology) -> tuple[Link, ...]:
-    """Gives the links between different sites."""
 
     def site(place: str) -> str:
         return str(getattr(topology[place], "site", place))
@@ -38,12 +37,12 @@ def crossing(topology: Topology) -> tuple[Link, ...]:
 
 
 def farthest(topology: Topology) -> float:
-    """Gives the longest median one-way latency between two sites, in seconds; zero where there is one site."""
+    """Return the highest median one-way latency between sites in seconds, or 0 for a single site."""
     return max((link.latency.quantile(0.5) for link in crossing(topology)), default=0.0)
 
 
 def changed(topology: Topology, change: Change) -> Topology:
-    """Gives the design after a change; growth and load are no part of a design.
+    """Return the topology after a change. Growth and load do not affect it.
 
     Examples
     --------
@@ -52,22 +51,24 @@ def changed(topology: Topology, change: Change) -> Topology:
     >>> one_more.workload("tron").machines, one_more.machine("worker-4").cores
     (('worker-3', 'worker-4'), 16)
     """
-    found = topology
+    updated = topology
     if change.distance != 1:
         for link in crossing(topology):
-            found = found.with_component(replace(link, latency=link.latency.scaled(change.distance)))
-    twins = topology.workers[::-1]
-    for k in range(change.workers if twins else 0):
-        found = _with_twin(found, twins[k % len(twins)])
-    return found
+            updated = updated.with_component(replace(link, latency=link.latency.scaled(change.distance)))
+    templates = topology.workers[::-1]
+    for k in range(change.workers if templates else 0):
+        updated = _with_twin(updated, templates[k % len(templates)])
+    return updated
 
 
 def _with_twin(topology: Topology, worker: Machine) -> Topology:
-    """Adds a machine like `worker`, with one more replica of each workload that stays on its machine."""
-    found, name = another_worker(topology, worker)
-    for load in topology.workloads:
-        here = load.machines[: load.replicas]
-        if worker.name in here and not load.group:
-            places = (*here, name, *load.machines[load.replicas :])
-            found = found.with_component(replace(load, machines=places, replicas=load.replicas + 1))
-    return found
+    """Add a copy of `worker`, with one more replica of each chain node that runs on it."""
+    updated, name = another_worker(topology, worker)
+    for workload in topology.workloads:
+        active = workload.machines[: workload.replicas]
+        if worker.name in active and not workload.group:
+            machines = (*active, name, *workload.machines[workload.replicas :])
+            updated = updated.with_component(
+                replace(workload, machines=machines, replicas=workload.replicas + 1)
+            )
+    return updated

@@ -1,4 +1,4 @@
-"""The forecast with everything growing faster or slower than the table says."""
+"""Capacity forecasts with all growth rates multiplied by a factor."""
 
 from __future__ import annotations
 
@@ -14,34 +14,31 @@ from meshlab.planning.sampling import WORLDS
 def grown(
     topology: Topology, *, horizon: float, growth: float = 1.0, samples: int = WORLDS, seed: int = 0
 ) -> tuple[Resource, ...]:
-    """Gives the forecast with everything growing `growth` times as fast as the table says.
-
-    Parameters
-    ----------
-    horizon
-        Seconds from today.
+    """Return the forecast for `horizon` seconds with all growth rates multiplied by `growth`.
 
     Notes
     -----
-    Growth is linear within a world, so faster growth is time passing faster: (limit - used) / (g x growth) <= H
-    where (limit - used) / growth <= g x H. A disk's wear counts as growth.
+    Growth is linear in each sample, so a factor g is equivalent to a longer horizon H: (limit - used) / (g x
+    rate) <= H exactly when (limit - used) / rate <= g x H. Disk wear counts as growth.
     """
-    found = prospects(topology, samples=samples, seed=seed)
-    return tuple(grown_from(one, horizon=horizon, growth=growth) for one in found)
+    forecasts = prospects(topology, samples=samples, seed=seed)
+    return tuple(grown_from(forecast, horizon=horizon, growth=growth) for forecast in forecasts)
 
 
 def grown_from(one: Prospect, *, horizon: float, growth: float) -> Resource:
-    """Gives one resource of a forecast with everything growing `growth` times as fast."""
-    found = one.resource(growth * horizon)
+    """Return one resource's forecast with its growth rate multiplied by `growth`."""
+    resource = one.resource(growth * horizon)
     if growth == 1:
-        return found
-    days = found.days_left
+        return resource
+    days = resource.days_left
     low, mid, high = (sooner(value, growth) for value in (days.low, days.mid, days.high))
-    return replace(found, days_left=replace(days, low=low, mid=mid, high=high))
+    return replace(resource, days_left=replace(days, low=low, mid=mid, high=high))
 
 
 def sooner(days: float, growth: float) -> float:
-    """Gives the days until something is used up when everything grows `growth` times as fast."""
+    """Return the days until a resource runs out if its growth rate is multiplied by `growth`."""
     if growth == 1:
         return days
-    return days / growth if growth else math.inf if days else 0.0
+    if growth:
+        return days / growth
+    return math.inf if days else 0.0

@@ -1,4 +1,4 @@
-"""Answers that come at once: nothing is computed again that a change does not touch, and changes take few worlds."""
+"""Evaluate what-if changes at interactive speed, using cached results and small samples."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ if TYPE_CHECKING:
     from meshlab.planning.latency import Latency
 
 FEW = 1_000
-"""Worlds in which the latencies of a changed design are compared with those of the design as it is."""
+"""The sample count for comparing the latencies of a changed design with the current one."""
 _KEPT = 128
 
 
 @dataclass(frozen=True)
 class QuickAnswer:
-    """What the models say of one change, each with the interval of its worlds."""
+    """Availability, latency, capacity and cost after one change."""
 
     change: Change
     horizon: float
@@ -40,26 +40,26 @@ class QuickAnswer:
 
     @property
     def first(self) -> Resource | None:
-        """What is used up first."""
+        """The resource that runs out first."""
         return self.resources[0] if self.resources else None
 
 
 class Quick:
-    """Answers changes of one design, in less than a tenth of a second each.
+    """Evaluates changes to one design, in under 0.1 s each.
 
-    Availability, room and cost depend on the machines alone, latency on the load and the distances, the forecast on
-    growth and horizon; each is computed when what it depends on is another, and kept. The design as it is gets the
-    plan's own numbers, to the bit. Of a changed one only the latencies are not the plan's: they are the plan's times
-    what the change does to them in a `few` worlds, the same ones before and after.
+    Each result is cached by the inputs it depends on. Availability, fit and cost depend only on the machines.
+    Latency also depends on load and distance, and the forecast on growth and horizon.
+
+    Results are identical to the plan's, except for the latencies of a changed design (see `scale_latency`).
 
     Parameters
     ----------
-    worlds, seed
-        The plan's: the same seed gives the same bits.
-    few
-        Worlds in which a change of latency is seen.
+    samples, seed
+        The plan's sample count and seed.
+    comparison_samples
+        Sample count for estimating a change in latency.
     day
-        The day of the answer; today where none is given.
+        Reference date (default: today).
     """
 
     def __init__(
@@ -88,13 +88,16 @@ class Quick:
         self._ahead = lru_cache(_KEPT)(self._prospects)
 
     def __call__(self, change: Change, horizon: float) -> QuickAnswer:
-        """Gives the answers; `horizon` in seconds."""
+        """Evaluate a change for a `horizon` in seconds."""
         services, fit, total = self._standing(change.workers)
         requests = self._latencies(change.design, change.load)
-        found = (
-            grown_from(one, horizon=horizon, growth=change.growth) for one in self._ahead(change.workers)
+        scaled = (
+            grown_from(forecast, horizon=horizon, growth=change.growth)
+            for forecast in self._ahead(change.workers)
         )
-        resources = tuple(sorted(found, key=lambda one: (one.days_left.mid, one.subject, one.resource)))
+        resources = tuple(
+            sorted(scaled, key=lambda forecast: (forecast.days_left.mid, forecast.subject, forecast.resource))
+        )
         return QuickAnswer(change, horizon, services, requests, resources, fit, total)
 
     def _design(self, change: Change) -> Topology:
@@ -110,29 +113,30 @@ class Quick:
         return services, fits(design, self._growth.day), monthly_total(design, self._prices)
 
     def _measure(self, change: Change, load: float) -> tuple[Latency, ...]:
-        plan = self._walked(Change(), 0.0, self.worlds)
+        precise = self._walked(Change(), 0.0, self.worlds)
         if change == Change() and not load:
-            return tuple(plan.values())
+            return tuple(precise.values())
         before = self._walked(Change(), 0.0, self.few)
-        now = self._walked(change, load, self.few)
+        after = self._walked(change, load, self.few)
         return tuple(
-            held_against(plan[kind], before[kind], one) if kind in plan else one for kind, one in now.items()
+            held_against(precise[kind], before[kind], latency) if kind in precise else latency
+            for kind, latency in after.items()
         )
 
     def _walk(self, change: Change, load: float, worlds: int) -> Mapping[str, Latency]:
         from meshlab.planning.latency import REQUESTS, NoSuchRequest, latency
 
         design = self.design(change)
-        found = {}
+        latencies = {}
         for kind in REQUESTS:
             try:
-                found[kind] = latency(design, kind, load=load, samples=worlds, seed=self.seed)
+                latencies[kind] = latency(design, kind, load=load, samples=worlds, seed=self.seed)
             except NoSuchRequest:
                 continue
-        return found
+        return latencies
 
     def _prospects(self, workers: int) -> tuple[Prospect, ...]:
         from meshlab.planning.capacity.forecast import prospects_in
 
-        known = self._ahead(0) if workers else ()
-        return prospects_in(self.design(Change(workers=workers)), self._growth, self._prices, known)
+        reusable = self._ahead(0) if workers else ()
+        return prospects_in(self.design(Change(workers=workers)), self._growth, self._prices, reusable)
