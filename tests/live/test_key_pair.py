@@ -1,4 +1,4 @@
-"""Pairs for OpenSSL out of memory."""
+"""Loading a certificate and key into OpenSSL from memory."""
 
 from __future__ import annotations
 
@@ -16,27 +16,27 @@ from meshlab.live.talos.pki import issue, new_authority
 
 def test_a_pair_longer_than_any_pipe_is_taken_whole() -> None:
     pair = pki.authority().issue("admin", ())
-    filling = b"a line between the certificates\n" * 10_000
-    load_pair(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), pair.certificate + filling, filling + pair.key)
+    padding = b"a line between the certificates\n" * 10_000
+    load_pair(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), pair.certificate + padding, padding + pair.key)
 
 
 def test_a_key_of_another_certificate_is_refused_and_holds_nobody_up() -> None:
     authority = pki.authority()
-    one = authority.issue("one", ())
+    first = authority.issue("one", ())
     other = authority.issue("other", ())
     with pytest.raises(ValueError, match="does not match"):
-        load_pair(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), one.certificate, other.key + b"\n" * 1_000_000)
+        load_pair(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), first.certificate, other.key + b"\n" * 1_000_000)
 
 
 @pytest.mark.parametrize("free", [0, 4], ids=["no pipe is to be had", "no pipe can be opened by its name"])
 def test_too_many_open_files_are_not_blamed_on_the_pair(free: int) -> None:
     pair = pki.authority().issue("admin", ())
     longer_than_a_pipe = b"\n" * 1_000_000
-    next_one = os.dup(0)
-    os.close(next_one)
+    next_fd = os.dup(0)
+    os.close(next_fd)
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (next_one + free, hard))
+    resource.setrlimit(resource.RLIMIT_NOFILE, (next_fd + free, hard))
     try:
         with pytest.raises(OSError, match="Too many open files"):
             load_pair(context, pair.certificate + longer_than_a_pipe, longer_than_a_pipe + pair.key)

@@ -36,11 +36,11 @@ def test_several_files_are_merged_as_kubectl_merges_them(tmp_path, monkeypatch):
     monkeypatch.setenv("KUBECONFIG", os.pathsep.join(map(str, files)))
     for context in ("", "prod"):
         view = [find("kubectl"), "config", "view", "--minify", f"--context={context}"]
-        theirs = yaml.safe_load(subprocess.check_output(view))
-        ours = load_context(context=context)
-        assert (ours.name, ours.server) == (
-            theirs["current-context"],
-            theirs["clusters"][0]["cluster"]["server"],
+        expected = yaml.safe_load(subprocess.check_output(view))
+        actual = load_context(context=context)
+        assert (actual.name, actual.server) == (
+            expected["current-context"],
+            expected["clusters"][0]["cluster"]["server"],
         )
 
 

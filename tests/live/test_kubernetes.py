@@ -32,20 +32,20 @@ POD_HOST = loopback(POD)
 
 @pytest.fixture
 def servers() -> Iterator[Servers]:
-    made = Servers()
-    yield made
-    made.close()
+    api_servers = Servers()
+    yield api_servers
+    api_servers.close()
 
 
 @pytest.fixture
 def api(servers: Servers) -> Iterator[KubernetesApi]:
-    with servers.connect() as made:
-        yield made
+    with servers.connect() as client:
+        yield client
 
 
 @pytest.fixture
 def silent() -> Iterator[str]:
-    """A server that accepts connections and never says a word, as a machine without power behind the fabric."""
+    """A server that accepts connections but never responds, like a powered-off emulated machine."""
     with socket.create_server((ELSEWHERE, 0)) as listener:
         yield f"https://{ELSEWHERE}:{listener.getsockname()[1]}"
 
@@ -55,8 +55,8 @@ def test_apply_is_idempotent_and_read_gives_it_back(api: KubernetesApi) -> None:
     first = api.apply(item)
     again = api.apply(item)
     assert again["metadata"]["resourceVersion"] == first["metadata"]["resourceVersion"]
-    found = api.read(item)
-    assert found is not None and found["data"] == {"a": "b"}
+    stored = api.read(item)
+    assert stored is not None and stored["data"] == {"a": "b"}
     assert api.remove(item)
     assert not api.remove(item)
     assert api.read(item) is None
@@ -93,7 +93,7 @@ def test_unknown_kind_is_named(api: KubernetesApi) -> None:
 
 
 def test_a_silent_server_is_left_and_the_next_one_answers(servers: Servers, silent: str) -> None:
-    # The silent one is waited for so long, and the other may take as long on a busy machine.
+    # Long enough for the healthy server to respond on a busy host.
     timeouts = Timeouts(connect_s=10.0, answer_s=10.0)
     with servers.connect(silent, servers.urls()[0], timeouts=timeouts) as api:
         assert {n["metadata"]["name"] for n in api.list("v1", "Namespace")} >= {"default"}
@@ -101,15 +101,15 @@ def test_a_silent_server_is_left_and_the_next_one_answers(servers: Servers, sile
 
 
 def test_a_server_whose_own_etcd_is_ill_is_left_for_another_one(servers: Servers) -> None:
-    """A read goes on there at once; a change ends in its error, for it may have been made, and is repeated there."""
-    own = MemoryStorage()
+    """A read fails over immediately. A write raises, since it may have succeeded, and the retry fails over."""
+    storage = MemoryStorage()
     healthy = servers.urls()[0]
-    ill = servers.add(own)
-    own.available = False
+    unhealthy = servers.add(storage)
+    storage.available = False
     manifest = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "vault"}}
-    with servers.connect(ill, healthy) as api:
+    with servers.connect(unhealthy, healthy) as api:
         assert api.list("v1", "Namespace") and api.server == healthy
-    with servers.connect(healthy, ill) as api:
+    with servers.connect(healthy, unhealthy) as api:
         api.list("v1", "Namespace")
         api.turn()
         with pytest.raises(KubernetesError, match="request timed out"):
@@ -147,21 +147,21 @@ def test_watch_goes_on_at_the_next_server_and_misses_nothing(servers: Servers) -
 def test_who_follows_a_watch_that_ends_knows_in_the_end_what_is_there(
     servers: Servers, trouble: Trouble | None
 ) -> None:
-    """After a 410 nothing was said of what had been deleted meanwhile."""
-    there: set[str] = set()
+    """Deletions must be reported even if they were missed because of a 410."""
+    present: set[str] = set()
     with servers.connect() as api, servers.connect(servers.urls()[1]) as writer:
         for name in ("stays", "goes"):
             writer.apply(manifests.config_map(name))
         for kind, item in api.watch("v1", "ConfigMap", "default", deadline_s=PATIENCE_S):
             name = item["metadata"]["name"]
-            (there.discard if kind == "DELETED" else there.add)(name)
-            if there == {"stays", "goes"}:
+            (present.discard if kind == "DELETED" else present.add)(name)
+            if present == {"stays", "goes"}:
                 servers.weather.trouble = trouble
                 writer.remove(manifests.config_map("goes"))
                 writer.apply(manifests.config_map("comes"))
             if name == "comes":
                 break
-    assert there == {"stays", "comes"}
+    assert present == {"stays", "comes"}
     assert servers.weather.trouble is None
 
 
@@ -193,7 +193,7 @@ def test_official_watch_of_the_kubernetes_package_works_with_bookmarks(servers: 
     with client.ApiClient(configuration) as official:
         core = client.CoreV1Api(official)
         core.create_namespaced_config_map("default", {"metadata": {"name": "official"}, "data": {"a": "b"}})
-        found = []
+        event_types = []
         stream = watch.Watch().stream(
             core.list_namespaced_config_map,
             "default",
@@ -201,18 +201,18 @@ def test_official_watch_of_the_kubernetes_package_works_with_bookmarks(servers: 
             allow_watch_bookmarks=True,
         )
         for event in stream:
-            found.append(event["type"])
-            if "BOOKMARK" in found:
+            event_types.append(event["type"])
+            if "BOOKMARK" in event_types:
                 break
-        assert found[0] == "ADDED" and found[-1] == "BOOKMARK"
+        assert event_types[0] == "ADDED" and event_types[-1] == "BOOKMARK"
 
 
 def test_the_official_client_asks_with_the_same_credentials(api: KubernetesApi) -> None:
     from kubernetes.client import CoreV1Api
 
     api.apply(manifests.config_map("official", a="b"))
-    found = CoreV1Api(api.official()).read_namespaced_config_map("official", "default")
-    assert found.data == {"a": "b"}
+    config_map = CoreV1Api(api.official()).read_namespaced_config_map("official", "default")
+    assert config_map.data == {"a": "b"}
 
 
 def test_wait_for_says_what_it_waited_for(api: KubernetesApi) -> None:
@@ -235,7 +235,7 @@ def test_storage_without_quorum_is_a_500_and_not_ready(servers: Servers, api: Ku
 
 @dataclass
 class Pod:
-    """A pod that answers what it was asked, and remembers it."""
+    """A pod that echoes requests and records their paths."""
 
     port: int
     asked: list[str]
@@ -243,11 +243,11 @@ class Pod:
 
 @pytest.fixture
 def pod(api: KubernetesApi) -> Iterator[Pod]:
-    asked: list[str] = []
+    requested_paths: list[str] = []
 
-    class Answer(BaseHTTPRequestHandler):
+    class EchoHandler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
-            asked.append(self.path)
+            requested_paths.append(self.path)
             body = json.dumps({"path": self.path, "token": self.headers.get("X-Vault-Token")}).encode()
             self.send_response(429 if "standbyok" in self.path else 200)
             self.send_header("Content-Length", str(len(body)))
@@ -257,7 +257,7 @@ def pod(api: KubernetesApi) -> Iterator[Pod]:
         def log_message(self, *arguments: object) -> None:
             return
 
-    server = ThreadingHTTPServer((POD_HOST, 0), Answer)
+    server = ThreadingHTTPServer((POD_HOST, 0), EchoHandler)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     metadata = {"name": "vault-0", "namespace": "default"}
     account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {**metadata, "name": "default"}}
@@ -268,7 +268,7 @@ def pod(api: KubernetesApi) -> Iterator[Pod]:
         status = {"status": {"phase": "Running", "podIP": POD}}
         path = "/api/v1/namespaces/default/pods/vault-0/status"
         api.request("PATCH", path, body=status, content_type="application/merge-patch+json")
-        yield Pod(server.server_port, asked)
+        yield Pod(server.server_port, requested_paths)
     finally:
         server.shutdown()
         server.server_close()

@@ -1,4 +1,4 @@
-"""Files with secrets: for their owner only, whole or not at all, and never in place of a folder or through a link."""
+"""Secret files are private, written atomically, and never replace a directory or follow a symlink."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def test_a_new_file_and_one_in_place_of_another_are_the_owners_alone(tmp_path: P
         private_file.write(path, text)
         assert (path.read_text(), mode(path)) == (text, 0o600)
         path.chmod(0o644)
-    assert [found.name for found in tmp_path.iterdir()] == ["secret"]
+    assert [entry.name for entry in tmp_path.iterdir()] == ["secret"]
 
 
 def test_a_folder_keeps_its_rights_and_is_refused(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""How machines are reached: what a target file may say, the way that is taken, and a real SSH host in between."""
+"""Target file validation and access methods, including tunnels through a local SSH server."""
 
 from __future__ import annotations
 
@@ -55,14 +55,14 @@ def test_a_target_is_real_unless_it_says_otherwise(tmp_path: Path) -> None:
 
 
 def test_a_fingerprint_is_one_and_belongs_to_an_address(tmp_path: Path) -> None:
-    named = {"10.40.0.11": "A" * 43 + "="}
-    assert Target.load(written(tmp_path, fingerprints=named)).fingerprints == named
-    for wrong, said in (
+    fingerprints = {"10.40.0.11": "A" * 43 + "="}
+    assert Target.load(written(tmp_path, fingerprints=fingerprints)).fingerprints == fingerprints
+    for wrong, message in (
         ({"worker-1": "A" * 43 + "="}, "'worker-1' is not an IP"),
         ({"10.40.0.11": "AA:BB"}, r"10\.40\.0\.11 .* SHA-256"),
         (["A"], "`fingerprints` must map"),
     ):
-        with pytest.raises(InputError, match=said):
+        with pytest.raises(InputError, match=message):
             Target.load(written(tmp_path, fingerprints=wrong))
 
 
@@ -86,21 +86,21 @@ def test_what_is_not_on_this_machine_is_never_called_embedded(change: dict[str, 
 def test_the_embedded_cluster_never_leads_beyond_this_machine(tmp_path: Path) -> None:
     target = Target.for_loopback(tmp_path)
     assert target.dial("10.20.1.11") == "127.20.1.11"
-    for beyond in ("192.168.1.4", "omni.example"):
+    for remote in ("192.168.1.4", "omni.example"):
         with pytest.raises(NoTarget, match="outside the embedded"):
-            target.dial(beyond)
+            target.dial(remote)
 
 
 def test_each_network_is_reached_its_own_way(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Public, "_listed", lambda self: {"10.20.1.11": "203.0.113.5"})
     rules = (ReachRule("10.20.0.0/16", "public"), ReachRule("10.40.0.0/24", "private"))
-    ways = Ways(replace(Target.live(), reach=rules), "hybrid")
-    assert ways.dial("10.20.1.11") == "203.0.113.5"
-    assert ways.dial("10.20.2.11") == "10.20.2.11"  # no public address yet: nobody answers there
-    assert ways.dial("10.40.0.11") == "10.40.0.11"
-    ways.close()
+    router = Ways(replace(Target.live(), reach=rules), "hybrid")
+    assert router.dial("10.20.1.11") == "203.0.113.5"
+    assert router.dial("10.20.2.11") == "10.20.2.11"  # no public address yet
+    assert router.dial("10.40.0.11") == "10.40.0.11"
+    router.close()
     with pytest.raises(NoWay, match="were closed"):
-        ways.dial("10.40.0.11")
+        router.dial("10.40.0.11")
 
 
 def test_aws_is_not_asked_at_each_dial_for_a_machine_without_a_public_address(
@@ -109,13 +109,13 @@ def test_aws_is_not_asked_at_each_dial_for_a_machine_without_a_public_address(
     answers = [{"10.20.1.11": "203.0.113.5"}, {"10.20.1.11": "203.0.113.5", "10.20.2.11": "203.0.113.6"}]
     monkeypatch.setattr(Public, "_listed", lambda self: answers.pop(0))
     clock = HandClock()
-    way = Public(ReachRule("10.20.0.0/16", "public"), Target.live(), "hybrid", clock.now)
-    assert [way.address("10.20.2.11") for _ in range(3)] == ["10.20.2.11"] * 3
+    access = Public(ReachRule("10.20.0.0/16", "public"), Target.live(), "hybrid", clock.now)
+    assert [access.address("10.20.2.11") for _ in range(3)] == ["10.20.2.11"] * 3
     clock.sleep(ABSENT_S + 1)
-    assert way.address("10.20.1.11") == "203.0.113.5" and len(answers) == 1
-    assert way.address("10.20.2.11") == "203.0.113.6"
+    assert access.address("10.20.1.11") == "203.0.113.5" and len(answers) == 1
+    assert access.address("10.20.2.11") == "203.0.113.6"
     clock.sleep(FRESH_S - 1)
-    assert way.address("10.20.2.11") == "203.0.113.6"
+    assert access.address("10.20.2.11") == "203.0.113.6"
 
 
 @pytest.mark.parametrize(
@@ -136,7 +136,7 @@ def test_nonsense_about_the_way_is_refused(rule: dict[str, str], tmp_path: Path)
 
 
 def test_a_plan_whose_machines_nobody_would_reach_is_refused() -> None:
-    """A real account came up in a minute; then there was no answer for 15 minutes."""
+    """Without this check, the run would create the instances and then time out after 15 minutes."""
     cluster = reference()
     plan = plan_bringup(cluster, Target.live(), looked=False)
     empty = replace(plan, actions={"aws/vpc": Action.CREATE})
@@ -162,7 +162,7 @@ def bastion(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
 
 @contextmanager
 def answering(address: str) -> Iterator[None]:
-    """A machine whose ports say their numbers to each caller."""
+    """Emulate a machine whose ports each respond with their port number."""
 
     def answer(door: socket.socket) -> None:
         while True:
@@ -173,36 +173,34 @@ def answering(address: str) -> Iterator[None]:
             with caller:
                 caller.sendall(str(door.getsockname()[1]).encode())
 
-    doors = [socket.create_server((address, port)) for port in PORTS]
-    threads = [threading.Thread(target=answer, args=(door,), daemon=True) for door in doors]
+    listeners = [socket.create_server((address, port)) for port in PORTS]
+    threads = [threading.Thread(target=answer, args=(listener,), daemon=True) for listener in listeners]
     for thread in threads:
         thread.start()
     try:
         yield
     finally:
-        for door in doors:
-            door.shutdown(socket.SHUT_RDWR)
-            door.close()
+        for listener in listeners:
+            listener.shutdown(socket.SHUT_RDWR)
+            listener.close()
         for thread in threads:
             thread.join(PATIENCE_S)
 
 
 def test_a_machine_is_reached_through_an_ssh_host(bastion: str, tmp_path: Path) -> None:
-    """The machine's two ports answer with their numbers; what is connected to is this machine's end of the way."""
     machine = f"{network(9)}.1.11"
-    there = f"{dialled(network(9))}.1.11"
-    way = Jump(ReachRule("10.0.0.0/8", "jump", bastion), Target.for_loopback(tmp_path), "hybrid")
-    with answering(there), closing(way):
-        here = way.address(machine)
-        assert here != there and way.address(machine) == here
+    remote_address = f"{dialled(network(9))}.1.11"
+    access = Jump(ReachRule("10.0.0.0/8", "jump", bastion), Target.for_loopback(tmp_path), "hybrid")
+    with answering(remote_address), closing(access):
+        local_address = access.address(machine)
+        assert local_address != remote_address and access.address(machine) == local_address
         for port in PORTS:
-            with socket.create_connection((here, port), PATIENCE_S) as caller:
+            with socket.create_connection((local_address, port), PATIENCE_S) as caller:
                 assert caller.makefile().read() == str(port)
-    assert not listens(here, PORTS[0])
+    assert not listens(local_address, PORTS[0])
 
 
 def test_a_killed_process_leaves_no_way_behind(bastion: str, tmp_path: Path) -> None:
-    """A runner that was killed left an `ssh` for each machine, for ever."""
     code = f"""
 from pathlib import Path
 from meshlab.live.access.jump import Jump
@@ -214,21 +212,21 @@ input()
 """
     with running(code) as runner:
         assert runner.stdout
-        here = runner.stdout.readline().strip()
-        assert listens(here, PORTS[0])
+        local_address = runner.stdout.readline().strip()
+        assert listens(local_address, PORTS[0])
         runner.kill()
-        until(lambda: not listens(here, PORTS[0]), "the end of the way")
+        until(lambda: not listens(local_address, PORTS[0]), "the end of the way")
 
 
 def test_an_ssh_host_that_does_not_let_us_in_is_told_in_its_words(bastion: str, tmp_path: Path) -> None:
     (tmp_path / "user.pub").write_text("")
-    way = Jump(ReachRule("10.0.0.0/8", "jump", bastion), Target.for_loopback(tmp_path), "hybrid")
-    with closing(way), pytest.raises(NoWay, match="Permission denied"):
-        way.address(f"{network(9)}.1.11")
+    access = Jump(ReachRule("10.0.0.0/8", "jump", bastion), Target.for_loopback(tmp_path), "hybrid")
+    with closing(access), pytest.raises(NoWay, match="Permission denied"):
+        access.address(f"{network(9)}.1.11")
 
 
 def ssh_that(does: str, folder: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[], list[str]]:
-    """Puts an `ssh` on the path that does this; gives how to ask for the process ids of all tries so far."""
+    """Put a fake `ssh` on PATH. Return a function that lists the PIDs of its invocations."""
     tries = folder / "tries"
     tries.touch()
     (folder / "ssh").write_text(f"#!/bin/sh\necho $$ >> {tries}\n{does}\n")
@@ -240,32 +238,32 @@ def ssh_that(does: str, folder: Path, monkeypatch: pytest.MonkeyPatch) -> Callab
 def test_a_host_that_is_silent_is_waited_for_once_and_not_for_each_machine(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    tried = ssh_that("echo Connection timed out >&2; exit 255", tmp_path, monkeypatch)
+    read_pids = ssh_that("echo Connection timed out >&2; exit 255", tmp_path, monkeypatch)
     clock = HandClock()
     rule = ReachRule("10.0.0.0/8", "jump", "bastion")
-    with closing(Jump(rule, Target.for_loopback(tmp_path), "hybrid", clock.now)) as way:
+    with closing(Jump(rule, Target.for_loopback(tmp_path), "hybrid", clock.now)) as access:
         for number in (11, 12, 13, 11):
             with pytest.raises(NoWay, match="jump host bastion: Connection timed out"):
-                way.address(f"{network(9)}.1.{number}")
-        assert len(tried()) == 1
+                access.address(f"{network(9)}.1.{number}")
+        assert len(read_pids()) == 1
         clock.sleep(AGAIN_S + 1)
         with pytest.raises(NoWay):
-            way.address(f"{network(9)}.1.11")
-        assert len(tried()) == 2
+            access.address(f"{network(9)}.1.11")
+        assert len(read_pids()) == 2
 
 
 def test_who_closes_the_way_does_not_wait_for_a_silent_host(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The clock stands still: no deadline ends the wait for the host."""
-    tried = ssh_that("exec sleep 1000", tmp_path, monkeypatch)
+    """The clock is frozen, so only `close` can end the wait."""
+    read_pids = ssh_that("exec sleep 1000", tmp_path, monkeypatch)
     rule = ReachRule("10.0.0.0/8", "jump", "bastion")
-    way = Jump(rule, Target.for_loopback(tmp_path), "hybrid", HandClock().now)
-    with ThreadPoolExecutor(1) as pool, closing(way):
-        asked = pool.submit(way.address, f"{network(9)}.1.11")
-        until(tried, "the first try")
-        way.close()
-        assert isinstance(asked.exception(PATIENCE_S), NoWay)
+    access = Jump(rule, Target.for_loopback(tmp_path), "hybrid", HandClock().now)
+    with ThreadPoolExecutor(1) as pool, closing(access):
+        future = pool.submit(access.address, f"{network(9)}.1.11")
+        until(read_pids, "the first try")
+        access.close()
+        assert isinstance(future.exception(PATIENCE_S), NoWay)
     with pytest.raises(NoWay, match="was closed"):
-        way.address(f"{network(9)}.1.12")
-    assert len(tried()) == 1 and not psutil.pid_exists(int(tried()[0]))
+        access.address(f"{network(9)}.1.12")
+    assert len(read_pids()) == 1 and not psutil.pid_exists(int(read_pids()[0]))

@@ -1,4 +1,4 @@
-"""Texts that go to machines: what is written means the same to a reader of YAML 1.2 as to ours."""
+"""YAML output round-trips through meshlab's parser and a YAML 1.2 parser, and errors quote no content."""
 
 from __future__ import annotations
 

@@ -67,10 +67,10 @@ def check_version(software: str, version: str) -> CheckResult:
     if supported is None:
         return CheckResult(check, "unknown", f"meshlab has no supported versions of {software}", _REHEARSE)
     limits = " to ".join(dict.fromkeys(map(written, (supported.lowest, supported.highest))))
-    found = numbers(version)
-    if len(found) > 1 and supported.has(found):
+    version_numbers = numbers(version)
+    if len(version_numbers) > 1 and supported.has(version_numbers):
         return CheckResult(check, "pass", f"{software} {version} is supported ({limits})")
-    detail = f"{software} {version} is untested" if found else f"the {software} version is unknown"
+    detail = f"{software} {version} is untested" if version_numbers else f"the {software} version is unknown"
     return CheckResult(check, "unknown", detail, f"use {software} {limits}, or {_REHEARSE}")
 
 

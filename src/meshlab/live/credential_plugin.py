@@ -83,8 +83,11 @@ class CredentialPlugin:
         if self._settings.get("provideClusterInfo"):
             spec["cluster"] = self._cluster
         request = {"apiVersion": self._settings.get("apiVersion"), "kind": "ExecCredential", "spec": spec}
-        own = {str(one.get("name")): str(one.get("value")) for one in mappings(self._settings.get("env"))}
-        return {**os.environ, **own, "KUBERNETES_EXEC_INFO": json.dumps(request)}
+        plugin_env = {
+            str(variable.get("name")): str(variable.get("value"))
+            for variable in mappings(self._settings.get("env"))
+        }
+        return {**os.environ, **plugin_env, "KUBERNETES_EXEC_INFO": json.dumps(request)}
 
     def _error(self, problem: str) -> KubernetesError:
         name = Path(self._command).name

@@ -1,4 +1,4 @@
-"""What stands between us and a machine cannot be passed."""
+"""The error for a broken network path to a machine."""
 
 from __future__ import annotations
 
@@ -6,4 +6,4 @@ from meshlab.model.errors import LiveError
 
 
 class NoWay(LiveError):
-    """The way itself cannot be gone (a jump host, Omni), so nothing is known of the machine; the text says why."""
+    """An intermediary such as a jump host or Omni is unusable, so the machine's state is unknown."""

@@ -1,4 +1,4 @@
-"""A certificate and its private key for OpenSSL, out of memory: whenever the process dies, no disk has seen the key."""
+"""Load a certificate and its private key into OpenSSL without writing the key to disk."""
 
 from __future__ import annotations
 
@@ -11,23 +11,23 @@ from contextlib import contextmanager, suppress
 
 
 def load_pair(context: ssl.SSLContext, certificate: bytes, key: bytes) -> None:
-    """Loads a PEM pair into a context.
+    """Load a PEM certificate and key into a TLS context.
 
-    Python's ssl takes names of files only. These are pipes, which live in the kernel and are never written out; Linux
-    and macOS alike name them in /dev/fd.
+    The ssl module accepts only file names, so the data is passed through pipes, which Linux and macOS expose in
+    /dev/fd.
 
     Raises
     ------
     ValueError
-        The texts are no pair.
+        The certificate and key are invalid or do not match.
     OSError
-        There are too many open files, say.
+        A system call failed, for example because too many files are open.
     """
     try:
         with _named(certificate) as public, _named(key) as private:
             context.load_cert_chain(public, private)
     except OSError as error:
-        # Where the texts are at fault, ssl raises its own kind, or tells that nobody can seek in a pipe.
+        # Invalid PEM data causes either an SSLError or a failed seek on the pipe.
         if isinstance(error, ssl.SSLError) or error.errno == errno.ESPIPE:
             raise ValueError("the certificate does not match the private key") from None
         raise
@@ -35,15 +35,15 @@ def load_pair(context: ssl.SSLContext, certificate: bytes, key: bytes) -> None:
 
 @contextmanager
 def _named(data: bytes) -> Iterator[str]:
-    """Gives a name under which some bytes can be read once."""
-    reading, writing = os.pipe()
-    # A pipe may hold as little as a page, so somebody writes while OpenSSL reads.
-    writer = threading.Thread(target=_write, args=(writing, data), name="key-pair", daemon=True)
+    """Yield a path from which `data` can be read once."""
+    read_fd, write_fd = os.pipe()
+    # A pipe may buffer only one page, so a thread writes while OpenSSL reads.
+    writer = threading.Thread(target=_write, args=(write_fd, data), name="key-pair", daemon=True)
     writer.start()
     try:
-        yield f"/dev/fd/{reading}"
+        yield f"/dev/fd/{read_fd}"
     finally:
-        os.close(reading)
+        os.close(read_fd)
         writer.join()
 
 

@@ -175,7 +175,7 @@ def _tls_context(cluster: _Entry, user: _Entry) -> ssl.SSLContext:
         tls = ssl.create_default_context(cadata=cluster.pem("certificate-authority").decode() or None)
     except (ssl.SSLError, ValueError, TypeError):
         raise cluster.error("certificate-authority-data", "the CA certificate is invalid") from None
-    tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # see `Kubeconfig.tls`
+    tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # see `Kubeconfig.create_tls_context`
     if cluster.values.get("insecure-skip-tls-verify") is True:
         tls.check_hostname = False
         tls.verify_mode = ssl.CERT_NONE

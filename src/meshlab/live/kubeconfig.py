@@ -1,4 +1,4 @@
-"""What a kubeconfig stands for: a server, whom to trust, and who asks - kept in memory, never in files."""
+"""Parse a self-contained kubeconfig, keeping its credentials in memory only."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ from meshlab.live.secret import Secret
 
 @dataclass(frozen=True)
 class Kubeconfig:
-    """The present context of a kubeconfig that carries its credentials in itself, as those of Talos do.
+    """The current context of a kubeconfig with inline credentials, such as Talos generates.
 
     Parameters
     ----------
     server
-        Base URL of the API server that it names.
+        Base URL of the API server.
     authority
-        Certificates to trust, in PEM.
+        CA certificates, in PEM.
     certificate, key
-        The pair that says who asks, in PEM; empty where a token does.
+        The client certificate and key, in PEM. Empty with token authentication.
     """
 
     server: str
@@ -37,19 +37,19 @@ class Kubeconfig:
 
     @classmethod
     def read(cls, text: Secret[str] | Secret[bytes]) -> Kubeconfig:
-        """Reads one.
+        """Parse the text of a kubeconfig.
 
         Raises
         ------
         ValueError
-            It is none, or has no certificate and no token in it; nothing of it is quoted.
+            The kubeconfig is invalid or has no credentials. The message never quotes its content.
         """
         try:
             config = yaml_text.load(text.reveal_text())
             context = _entry(config, "context", config.get("current-context"))
             cluster = _entry(config, "cluster", context["cluster"])
             user = _entry(config, "user", context["user"])
-            found = cls(
+            kubeconfig = cls(
                 str(cluster["server"]).rstrip("/"),
                 _pem(cluster, "certificate-authority-data"),
                 _pem(user, "client-certificate-data"),
@@ -58,13 +58,13 @@ class Kubeconfig:
             )
         except (KeyError, TypeError, ValueError, AttributeError) as error:
             raise ValueError(f"invalid kubeconfig ({type(error).__name__})") from None
-        if not found.token and not (found.certificate and found.key):
+        if not kubeconfig.token and not (kubeconfig.certificate and kubeconfig.key):
             raise ValueError("the kubeconfig has neither a client certificate nor a token")
-        return found
+        return kubeconfig
 
     @property
     def token_ends(self) -> datetime | None:
-        """When its token ends; None where it has none that says so."""
+        """The token's expiry time, or None unless it is a JWT with an ``exp`` claim."""
         body = self.token.reveal().split(".")[1:2]
         try:
             claims = json.loads(base64.urlsafe_b64decode(body[0] + "=" * (-len(body[0]) % 4)))
@@ -73,12 +73,12 @@ class Kubeconfig:
             return None
 
     def tls(self) -> ssl.SSLContext:
-        """Gives a new TLS context; one for each client, for libraries change those that they are given.
+        """Create a TLS context. Each client needs a separate one, because libraries modify it.
 
         Raises
         ------
         ValueError
-            Certificate and key are no pair, or the authority is none.
+            The CA certificate is invalid, or the client certificate does not match the key.
         """
         try:
             context = ssl.create_default_context(cadata=self.authority or None)
@@ -91,15 +91,15 @@ class Kubeconfig:
         return context
 
     def headers(self) -> dict[str, str]:
-        """Gives what every request says, with the token in clear where there is one."""
-        proof = {"Authorization": f"Bearer {self.token.reveal()}"} if self.token else {}
-        return {"Accept": "application/json", **proof}
+        """Return the request headers, including the plaintext bearer token if any."""
+        auth_headers = {"Authorization": f"Bearer {self.token.reveal()}"} if self.token else {}
+        return {"Accept": "application/json", **auth_headers}
 
 
 def reissued(
     text: Secret[str] | Secret[bytes], authority: str, certificate: str, key: Secret[str]
 ) -> Secret[str]:
-    """Gives a kubeconfig whose present context trusts another authority, and asks with another pair; all in PEM."""
+    """Return the kubeconfig with a new PEM CA, client certificate and key in its current context."""
     config = yaml_text.load(text.reveal_text())
     context = _entry(config, "context", config.get("current-context"))
     cluster = _entry(config, "cluster", context["cluster"])
@@ -111,10 +111,10 @@ def reissued(
 
 
 def _entry(config: Mapping[str, Any], kind: str, name: object) -> dict[str, Any]:
-    """Gives the context, cluster or user of that name; the first where none is said."""
-    entries = {one["name"]: one[kind] for one in reversed(config[f"{kind}s"])}
-    found: dict[str, Any] = entries[name or config[f"{kind}s"][0]["name"]]
-    return found
+    """Return the named context, cluster or user, or the first if `name` is empty."""
+    entries = {item["name"]: item[kind] for item in reversed(config[f"{kind}s"])}
+    entry: dict[str, Any] = entries[name or config[f"{kind}s"][0]["name"]]
+    return entry
 
 
 def _pem(entry: Mapping[str, Any], name: str) -> str:

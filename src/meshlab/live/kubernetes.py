@@ -1,8 +1,7 @@
-"""How meshlab talks to a live Kubernetes API: over several API servers.
+"""A Kubernetes API client that fails over between API servers.
 
-Objects go in and come out as plain dictionaries, as manifests are written. A server that falls silent costs
-seconds, not minutes:
-every call has a time-out, and the next of the endpoints is tried.
+Objects are plain dictionaries in manifest form. Every request has a timeout, so an unresponsive server causes a
+delay of seconds before the next endpoint is tried.
 """
 
 from __future__ import annotations
@@ -43,7 +42,7 @@ _APPLY = "application/apply-patch+yaml"
 _MERGE = "application/strategic-merge-patch+json"
 _RETRYABLE = {429, 500, 502, 503, 504}
 _TRIES = 5
-"""How often a watch bears such an answer one after the other."""
+"""The number of consecutive retryable errors that a watch tolerates."""
 
 
 def connect(
@@ -53,7 +52,7 @@ def connect(
     timeouts: Timeouts | None = None,
     endpoints: Sequence[str] = (),
 ) -> KubernetesApi:
-    """A Kubernetes API from a kubeconfig; nothing is sent yet.
+    """Create a client from the text of a kubeconfig, without sending a request.
 
     Parameters
     ----------
@@ -62,7 +61,8 @@ def connect(
     dial
         Maps a server's host to the address that is really dialled; certificates are checked against the former.
     endpoints
-        Base URLs of the API servers (``https://10.20.1.11:6443``); by default the one server that the kubeconfig names.
+        Base URLs of the API servers (``https://10.20.1.11:6443``); by default the one server that the
+        kubeconfig names.
 
     Raises
     ------
@@ -70,10 +70,10 @@ def connect(
         The kubeconfig cannot be used.
     """
     try:
-        known = Kubeconfig.read(kubeconfig)
+        parsed = Kubeconfig.read(kubeconfig)
     except ValueError as error:
         raise KubernetesError(str(error)) from None
-    return KubernetesApi(known, dial or (lambda host: host), timeouts or Timeouts(), endpoints)
+    return KubernetesApi(parsed, dial or (lambda host: host), timeouts or Timeouts(), endpoints)
 
 
 class KubernetesApi(Transport):
@@ -85,18 +85,18 @@ class KubernetesApi(Transport):
     def authenticate(self) -> None:
         """Prepare the credential for a series of requests. That of a stored kubeconfig needs no preparation."""
 
-    # --- paths -------------------------------------------------------------------------------------------------
+    # --- paths ---
 
     def _resource(self, api_version: str, kind: str) -> Object:
         if api_version not in self._kinds:
             root = f"/apis/{api_version}" if "/" in api_version else f"/api/{api_version}"
-            found = self.request("GET", root)["resources"]
-            self._kinds[api_version] = {r["kind"]: r for r in found if "/" not in r["name"]}
+            resources = self.request("GET", root)["resources"]
+            self._kinds[api_version] = {r["kind"]: r for r in resources if "/" not in r["name"]}
         try:
             return self._kinds[api_version][kind]
         except KeyError:
-            known = ", ".join(sorted(self._kinds[api_version]))
-            message = f"the cluster has no kind {kind} in {api_version}; it has {known}"
+            known_kinds = ", ".join(sorted(self._kinds[api_version]))
+            message = f"the cluster has no kind {kind} in {api_version}; it has {known_kinds}"
             raise KubernetesError(message, 404, "NotFound") from None
 
     def path(self, api_version: str, kind: str, namespace: str | None = None, name: str | None = None) -> str:
@@ -108,7 +108,7 @@ class KubernetesApi(Transport):
         path += f"/{resource['name']}"
         return path + f"/{quote(name)}" if name else path
 
-    # --- objects -----------------------------------------------------------------------------------------------
+    # --- objects ---
 
     def server_side_apply(
         self,
@@ -118,7 +118,7 @@ class KubernetesApi(Transport):
         force: bool = True,
         dry_run: bool = False,
     ) -> Object:
-        """Makes the cluster's object as the manifest says; doing it again changes nothing.
+        """Create or update an object with server-side apply. This is idempotent.
 
         Raises
         ------
@@ -136,7 +136,7 @@ class KubernetesApi(Transport):
         return self.request("PATCH", path, query=query, body=dict(manifest), content_type=_APPLY)
 
     def get(self, api_version: str, kind: str, name: str, namespace: str | None = None) -> Object:
-        """One object.
+        """Return an object.
 
         Raises
         ------
@@ -146,7 +146,7 @@ class KubernetesApi(Transport):
         return self.request("GET", self.path(api_version, kind, namespace, name))
 
     def find(self, api_version: str, kind: str, name: str, namespace: str | None = None) -> Object | None:
-        """One object, or None when it does not exist."""
+        """Return an object, or None if it does not exist."""
         try:
             return self.get(api_version, kind, name, namespace)
         except KubernetesError as error:
@@ -163,7 +163,7 @@ class KubernetesApi(Transport):
         labels: str = "",
         fields: str = "",
     ) -> Objects:
-        """All objects of a kind (of a namespace), read in pages.
+        """List all objects of a kind, optionally in one namespace, following pagination.
 
         Parameters
         ----------
@@ -217,7 +217,7 @@ class KubernetesApi(Transport):
         grace_s: int | None = None,
         propagation: str = "Background",
     ) -> bool:
-        """Deletes an object; gives whether it was there."""
+        """Delete an object and return whether it existed."""
         options: Object = {"propagationPolicy": propagation}
         if grace_s is not None:
             options["gracePeriodSeconds"] = grace_s
@@ -230,7 +230,7 @@ class KubernetesApi(Transport):
         return True
 
     def evict(self, namespace: str, pod: str) -> None:
-        """Asks a pod to leave, respecting its disruption budget.
+        """Evict a pod, respecting its PodDisruptionBudget.
 
         Raises
         ------
@@ -245,60 +245,64 @@ class KubernetesApi(Transport):
         self.request("POST", f"/api/v1/namespaces/{quote(namespace)}/pods/{quote(pod)}/eviction", body=body)
 
     def replace(self, item: Mapping[str, Any]) -> Object:
-        """Writes an object as it was read and changed, or makes it where it was not read from here.
+        """Update an object, or create it if it has no ``resourceVersion``.
 
         Raises
         ------
         KubernetesError
-            409 where somebody else has written or made it meanwhile.
+            409 if another client has modified or created it in the meantime.
         """
         metadata = item["metadata"]
-        there = "resourceVersion" in metadata
+        exists = "resourceVersion" in metadata
         path = self.path(
-            item["apiVersion"], item["kind"], metadata.get("namespace"), metadata["name"] if there else None
+            item["apiVersion"], item["kind"], metadata.get("namespace"), metadata["name"] if exists else None
         )
-        return self.request("PUT" if there else "POST", path, body=dict(item))
+        return self.request("PUT" if exists else "POST", path, body=dict(item))
 
     def merge(self, item: Mapping[str, Any], change: Mapping[str, Any]) -> Object:
-        """Merges a change into an object (strategic merge patch: lists of named things by their names)."""
+        """Apply a strategic merge patch to an object."""
         metadata = item["metadata"]
         path = self.path(item["apiVersion"], item["kind"], metadata.get("namespace"), metadata["name"])
         return self.request("PATCH", path, body=dict(change), content_type=_MERGE)
 
     def cordon(self, node: str, on: bool = True) -> None:
-        """Keeps new pods away from a node, or lets them come again."""
+        """Cordon a node, or uncordon it if `on` is False."""
         self.merge(
             {"apiVersion": "v1", "kind": "Node", "metadata": {"name": node}},
             {"spec": {"unschedulable": on or None}},
         )
 
     def ready(self, host: str = "") -> bool:
-        """Whether an API server says that it is ready: that host's, else any that answers."""
+        """Return whether ``/readyz`` succeeds on `host`, or by default on any reachable API server."""
         import urllib3
 
         try:
             if not host:
                 return self.text("GET", "/readyz").startswith("ok")
-            number = self._hosts.index(host)
-            url, pool = self._url(number), self._servers[number][1]
-            limit = urllib3.Timeout(connect=self._timeouts.connect_s, read=self._timeouts.answer_s)
-            answer = pool.request("GET", url + "/readyz", headers=self._headers, timeout=limit, retries=False)
-            if answer.status != 200:
-                raise KubernetesError(f"HTTP {answer.status}", answer.status)
+            index = self._hosts.index(host)
+            url, pool = self._url(index), self._servers[index][1]
+            timeout = urllib3.Timeout(connect=self._timeouts.connect_s, read=self._timeouts.answer_s)
+            response = pool.request(
+                "GET", url + "/readyz", headers=self._headers, timeout=timeout, retries=False
+            )
+            if response.status != 200:
+                raise KubernetesError(f"HTTP {response.status}", response.status)
             return True
         except ValueError:
-            known = ", ".join(self._hosts)
-            raise KubernetesError(f"{host} is not one of this cluster's API servers ({known})") from None
+            known_hosts = ", ".join(self._hosts)
+            raise KubernetesError(
+                f"{host} is not one of this cluster's API servers ({known_hosts})"
+            ) from None
         except LiveError as error:
             self.readiness_error = "" if getattr(error, "status", 0) == 500 else str(error)[:300]
         except urllib3.exceptions.HTTPError as error:
             self.readiness_error = error_text(error)
         return False
 
-    # --- by manifest -------------------------------------------------------------------------------------------
+    # --- by manifest ---
 
     def read(self, manifest: Mapping[str, Any]) -> Object | None:
-        """The object that a manifest names, as it is; None when it does not exist."""
+        """Return the live object for a manifest, or None if it does not exist."""
         metadata = manifest["metadata"]
         return self.find(
             manifest["apiVersion"], manifest["kind"], metadata["name"], metadata.get("namespace", "default")
@@ -309,28 +313,28 @@ class KubernetesApi(Transport):
         return self.server_side_apply(manifest)
 
     def remove(self, manifest: Mapping[str, Any]) -> bool:
-        """Deletes the object that a manifest names; gives whether it was there."""
+        """Delete the live object for a manifest and return whether it existed."""
         metadata = manifest["metadata"]
         return self.delete(
             manifest["apiVersion"], manifest["kind"], metadata["name"], metadata.get("namespace", "default")
         )
 
-    # --- for people's own code ---------------------------------------------------------------------------------
+    # --- interoperability ---
 
     def official(self) -> ApiClient:
-        """Gives the official package's client of the API server in use: ``CoreV1Api(api.official()).list_node()``.
+        """Return an official `ApiClient` for the current server, as in ``CoreV1Api(api.official()).list_node()``.
 
-        It shares the connections and credentials of this object, which stay in memory, and lives as long.
+        It shares this object's connections, in-memory credentials and lifetime.
         """
         from kubernetes.client import ApiClient, Configuration
 
         pool = self._servers[self._current][1]
-        made = ApiClient(Configuration(host=self.server))
-        made.default_headers.update(self._headers)
-        made.rest_client.pool_manager = pool
-        return made
+        client = ApiClient(Configuration(host=self.server))
+        client.default_headers.update(self._headers)
+        client.rest_client.pool_manager = pool
+        return client
 
-    # --- following ---------------------------------------------------------------------------------------------
+    # --- watches and waits ---
 
     def watch(
         self,
@@ -343,35 +347,37 @@ class KubernetesApi(Transport):
         since: str = "",
         deadline_s: float | None = None,
     ) -> Iterator[tuple[str, Object]]:
-        """Changes as (ADDED, MODIFIED or DELETED, object), without end or until ``deadline_s`` seconds have passed.
+        """Yield (ADDED, MODIFIED or DELETED, object) pairs, indefinitely or for `deadline_s` seconds.
 
-        Without ``since`` (a resource version) the present objects come first as ADDED. A lost or silent connection
-        is resumed where it was, at the next server if need be. When the API no longer knows that revision, the present
-        objects are compared with those seen so far: what was added, modified or deleted meanwhile comes once.
+        Without `since` (a resource version), existing objects are yielded first as ADDED. A dropped or stalled
+        watch is resumed, on the next server if necessary. If the resource version has expired, the objects are
+        listed again and each missed change is yielded once.
 
         Raises
         ------
         KubernetesError
-            No server answers, or the API refuses.
+            No server is reachable, or the request is rejected.
         """
-        end = None if deadline_s is None else time.monotonic() + deadline_s
+        deadline = None if deadline_s is None else time.monotonic() + deadline_s
         version = since
         failures = 0
-        known: dict[str, Object] = {}
-        while end is None or time.monotonic() < end:
+        objects_by_uid: dict[str, Object] = {}
+        while deadline is None or time.monotonic() < deadline:
             try:
                 if not version:
                     items, version = self._listed(api_version, kind, namespace, labels, fields)
-                    before, known = known, {item["metadata"]["uid"]: item for item in items}
-                    yield from _changes(before, known)
-                for event, item in self._stream(api_version, kind, namespace, labels, fields, version, end):
+                    before, objects_by_uid = objects_by_uid, {item["metadata"]["uid"]: item for item in items}
+                    yield from _changes(before, objects_by_uid)
+                for event, item in self._stream(
+                    api_version, kind, namespace, labels, fields, version, deadline
+                ):
                     version = item["metadata"]["resourceVersion"]
                     failures = 0
                     if event == "BOOKMARK":
                         continue
-                    known[item["metadata"]["uid"]] = item
+                    objects_by_uid[item["metadata"]["uid"]] = item
                     if event == "DELETED":
-                        del known[item["metadata"]["uid"]]
+                        del objects_by_uid[item["metadata"]["uid"]]
                     yield event, item
             except KubernetesError as error:
                 if error.code == 410:
@@ -394,25 +400,27 @@ class KubernetesApi(Transport):
     ) -> Iterator[tuple[str, Object]]:
         import urllib3
 
-        left = 300.0 if end is None else max(1.0, end - time.monotonic())
+        remaining_s = 300.0 if end is None else max(1.0, end - time.monotonic())
         query = {
             "watch": "1",
             "resourceVersion": version,
             "allowWatchBookmarks": "true",
-            "timeoutSeconds": str(int(min(300.0, left)) or 1),
+            "timeoutSeconds": str(int(min(300.0, remaining_s)) or 1),
         }
         if labels:
             query["labelSelector"] = labels
         if fields:
             query["fieldSelector"] = fields
         path = self.path(api_version, kind, namespace) + "?" + urlencode(query)
-        status, response = self._open("GET", path, None, "", min(self._timeouts.watch_silence_s, left + 2))
+        status, response = self._open(
+            "GET", path, None, "", min(self._timeouts.watch_silence_s, remaining_s + 2)
+        )
         try:
             if status >= 400:
                 raise refusal(status, response.data.decode(errors="replace"))
-            rest = b""
+            partial_line = b""
             for chunk in response.stream(65536):
-                *lines, rest = (rest + chunk).split(b"\n")
+                *lines, partial_line = (partial_line + chunk).split(b"\n")
                 for line in lines:
                     if not line.strip():
                         continue
@@ -438,36 +446,36 @@ class KubernetesApi(Transport):
         what: str = "",
         every_s: float = 0.25,
     ) -> Objects:
-        """Waits until the objects (of that name, those labels) satisfy a predicate, and gives them.
+        """Poll the objects selected by name or labels until they satisfy `predicate`, and return them.
 
-        API servers that do not answer meanwhile are waited for too.
+        Polling continues while the API servers are unreachable.
 
         Raises
         ------
         KubernetesError
-            They do not within ``deadline_s`` seconds (reason ``Timeout``), or the API refuses.
+            `deadline_s` seconds have passed (reason ``Timeout``), or the request is rejected.
         """
-        end = time.monotonic() + deadline_s
+        deadline = time.monotonic() + deadline_s
         fields = f"metadata.name={name}" if name else ""
-        trouble = ""
+        last_status = ""
         while True:
             try:
                 items = self.list(api_version, kind, namespace, labels=labels, fields=fields)
-                trouble = f"{len(items)} {kind} found"
+                last_status = f"{len(items)} {kind} found"
                 if predicate(items):
                     return items
             except KubernetesError as error:
                 if error.code not in _RETRYABLE | {0, 404}:
                     raise
-                trouble = str(error)
-            if time.monotonic() + every_s > end:
+                last_status = str(error)
+            if time.monotonic() + every_s > deadline:
                 wanted = what or f"{kind} {name or labels or 'as wanted'}"
                 raise KubernetesError(
-                    f"timed out after {deadline_s:g} s waiting for {wanted} ({trouble})", 0, "Timeout"
+                    f"timed out after {deadline_s:g} s waiting for {wanted} ({last_status})", 0, "Timeout"
                 )
             time.sleep(every_s)
 
-    # --- what incidents are made of ----------------------------------------------------------------------------
+    # --- events and logs ---
 
     def events(self, namespace: str | None = None, *, about: str = "") -> Objects:
         """Events, oldest first; ``about`` is the name of the object they concern."""
@@ -483,7 +491,7 @@ class KubernetesApi(Transport):
         tail: int | None = None,
         previous: bool = False,
     ) -> str:
-        """What a container wrote."""
+        """Return a container's log."""
         query = {}
         if container:
             query["container"] = container
@@ -495,7 +503,7 @@ class KubernetesApi(Transport):
 
 
 def _changes(before: Mapping[str, Object], now: Mapping[str, Object]) -> Iterator[tuple[str, Object]]:
-    """Gives what happened between two looks at the same objects, by their uids: first what is gone."""
+    """Yield the watch events between two listings keyed by UID, deletions first."""
     for uid, item in before.items():
         if uid not in now:
             yield "DELETED", item
@@ -507,16 +515,16 @@ def _changes(before: Mapping[str, Object], now: Mapping[str, Object]) -> Iterato
 
 
 def event_time(event: Mapping[str, Any]) -> str:
-    """When an event last happened: the first of the timestamps that is set, in the order of trust."""
+    """Return when an event last occurred, using its most reliable timestamp."""
     series = event.get("series") or {}
-    for found in (
+    for timestamp in (
         series.get("lastObservedTime"),
         event.get("lastTimestamp"),
         event.get("eventTime"),
         event.get("firstTimestamp"),
     ):
-        if found:
-            return str(found)
+        if timestamp:
+            return str(timestamp)
     return str(event.get("metadata", {}).get("creationTimestamp", ""))
 
 

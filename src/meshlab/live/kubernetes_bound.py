@@ -102,7 +102,9 @@ class _BorrowedClient:
                 settings = self._client.configuration.auth_settings().values()
         except Exception as error:
             raise KubernetesError(f"cannot refresh the token: {client_raised('kubernetes', error)}") from None
-        headers |= {one["key"]: one["value"] for one in settings if one["in"] == "header" and one["value"]}
+        headers |= {
+            auth["key"]: auth["value"] for auth in settings if auth["in"] == "header" and auth["value"]
+        }
         return {name.title(): value for name, value in headers.items()}
 
 

@@ -1,7 +1,7 @@
-"""What the Kubernetes API does over a websocket: a command in a container, and a port of a pod.
+"""Pod exec and port forwarding over the WebSocket API of Kubernetes, directly or through Omni.
 
-Each message begins with the number of its channel (subprotocol v4.channel.k8s.io, as the official Python client
-37.0 speaks it, ``kubernetes/stream/ws_client.py``). It goes through Omni as well.
+Each message starts with its channel number (subprotocol v4.channel.k8s.io, as in
+``kubernetes/stream/ws_client.py`` of the official Python client 37.0).
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _DATA = 0
 _PORT_ERRORS = 1
 _PIECE = 1 << 16
 _PORT_BYTES = 2
-"""A channel of a port begins with the port's number."""
+"""Length of the port number that starts each port-forward channel."""
 
 
 class CommandFailed(KubernetesError):
@@ -40,42 +40,42 @@ class CommandFailed(KubernetesError):
 
 
 def run(api: KubernetesApi, namespace: str, pod: str, container: str, command: Sequence[str]) -> bytes:
-    """Runs a command in a container and gives what it wrote.
+    """Run a command in a container and return its standard output.
 
     Raises
     ------
     KubernetesError
-        There is no such container, nobody answered, or the command ended with another status than 0.
+        The container is missing or unreachable, or the command's exit status is not 0.
     """
     query = [("container", container), ("stdout", "true"), ("stderr", "true")]
-    query += [("command", word) for word in command]
-    written = {_OUT: b"", _ERRORS: b"", _STATUS: b""}
-    api.text("GET", "/version")  # the API server in use answers now, or this moves on to one that does
+    query += [("command", argument) for argument in command]
+    output = {_OUT: b"", _ERRORS: b"", _STATUS: b""}
+    api.text("GET", "/version")  # fail over first if the current API server is unreachable
     with _channels(api, namespace, pod, "exec", query) as channels:
         for channel, data in channels:
-            written[channel] = written.get(channel, b"") + data
+            output[channel] = output.get(channel, b"") + data
             if channel == _STATUS:
                 break
-    ended = json.loads(written[_STATUS] or "{}")
-    if ended.get("status") != "Success":
-        said = written[_ERRORS].decode(errors="replace").strip()
-        why = said or ended.get("message") or "the connection closed before the command finished"
-        for cause in ended.get("details", {}).get("causes", ()):
+    status = json.loads(output[_STATUS] or "{}")
+    if status.get("status") != "Success":
+        stderr = output[_ERRORS].decode(errors="replace").strip()
+        reason = stderr or status.get("message") or "the connection closed before the command finished"
+        for cause in status.get("details", {}).get("causes", ()):
             if cause.get("reason") == "ExitCode":
-                raise CommandFailed(f"{command[0]} in {pod}: {why}", int(cause["message"]))
-        raise KubernetesError(f"{command[0]} in {pod}: {why}", 400, str(ended.get("reason", "")))
-    return written[_OUT]
+                raise CommandFailed(f"{command[0]} in {pod}: {reason}", int(cause["message"]))
+        raise KubernetesError(f"{command[0]} in {pod}: {reason}", 400, str(status.get("reason", "")))
+    return output[_OUT]
 
 
 def certificate(api: KubernetesApi, namespace: str, pod: str, port: int) -> str:
-    """Gives the certificate that a pod shows at a port, PEM; whoever issued it.
+    """Return the PEM certificate that a pod presents on a port, without verifying it.
 
     Raises
     ------
     KubernetesError
-        Nobody speaks TLS there, or nobody answered.
+        The port is unreachable or does not serve TLS.
     """
-    api.text("GET", "/version")  # the API server in use answers now, or this moves on to one that does
+    api.text("GET", "/version")  # fail over first if the current API server is unreachable
     with secured(api, namespace, pod, port, None) as connection:
         return ssl.DER_cert_to_PEM_cert(connection.getpeercert(binary_form=True) or b"")
 
@@ -83,33 +83,35 @@ def certificate(api: KubernetesApi, namespace: str, pod: str, port: int) -> str:
 def secured(
     api: KubernetesApi, namespace: str, pod: str, port: int, trusted: tuple[str, str] | None
 ) -> ssl.SSLSocket:
-    """Gives a connection in the pod's own TLS, through the API server in use: that one reads nothing of it.
+    """Open an end-to-end TLS connection to a pod. The API server forwards it but cannot read it.
 
     Parameters
     ----------
     trusted
-        The authority (PEM) and the name that the pod's certificate must have; None takes any.
+        The PEM CA certificate and the expected server name. None disables verification.
 
     Raises
     ------
     ssl.SSLCertVerificationError
-        The certificate is not as it must be.
+        The pod's certificate fails verification.
     KubernetesError
-        Nobody speaks TLS there, or nobody answered.
+        The port is unreachable or does not serve TLS.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if trusted is None:
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     else:
         context.load_verify_locations(cadata=trusted[0])
-    with ExitStack() as failed:
-        channels = failed.enter_context(_channels(api, namespace, pod, "portforward", [("ports", str(port))]))
-        near, far = socket.socketpair()
-        relay = _Relay(channels, far, failed.pop_all())
-    near.settimeout(api.timeouts.answer_s)
+    with ExitStack() as cleanup:
+        channels = cleanup.enter_context(
+            _channels(api, namespace, pod, "portforward", [("ports", str(port))])
+        )
+        client_socket, relay_socket = socket.socketpair()
+        relay = _Relay(channels, relay_socket, cleanup.pop_all())
+    client_socket.settimeout(api.timeouts.answer_s)
     relay.start()
     connection = context.wrap_socket(
-        near, server_hostname=trusted[1] if trusted else None, do_handshake_on_connect=False
+        client_socket, server_hostname=trusted[1] if trusted else None, do_handshake_on_connect=False
     )
     try:
         connection.do_handshake()
@@ -119,13 +121,13 @@ def secured(
             raise
         if isinstance(error, TimeoutError):
             raise KubernetesError(f"no answer from {pod} through the Kubernetes API") from None
-        why = relay.refusal or f"TLS: {getattr(error, 'reason', None) or 'the connection was closed'}"
-        raise KubernetesError(f"{pod} port {port}: {why}", 502, "BadGateway") from None
+        reason = relay.refusal or f"TLS: {getattr(error, 'reason', None) or 'the connection was closed'}"
+        raise KubernetesError(f"{pod} port {port}: {reason}", 502, "BadGateway") from None
     return connection
 
 
 class _Relay(threading.Thread):
-    """Passes bytes between a socket and one forwarded port, until either ends; then it closes both."""
+    """A thread that copies bytes between a socket and a forwarded port, closing both when either closes."""
 
     def __init__(self, channels: _Channels, end: socket.socket, opened: ExitStack) -> None:
         super().__init__(name="port-forward", daemon=True)
@@ -134,20 +136,20 @@ class _Relay(threading.Thread):
         self._opened = opened
         self._greeted = {_DATA: 0, _PORT_ERRORS: 0}
         self.refusal = ""
-        """What the kubelet said where the port could not be reached."""
+        """The kubelet's error message if the port is unreachable."""
 
     def run(self) -> None:
-        with suppress(KubernetesError), self._opened, self._end, selectors.DefaultSelector() as waiting:
-            waiting.register(self._end, selectors.EVENT_READ, self._send)
-            waiting.register(self._channels.socket, selectors.EVENT_READ, self._receive)
+        with suppress(KubernetesError), self._opened, self._end, selectors.DefaultSelector() as selector:
+            selector.register(self._end, selectors.EVENT_READ, self._send)
+            selector.register(self._channels.socket, selectors.EVENT_READ, self._receive)
             while True:
-                # What TLS has read already is no news to the system.
+                # select() does not see data that the TLS layer has already buffered.
                 ready = (
                     [self._receive]
                     if isinstance(self._channels.socket, ssl.SSLSocket) and self._channels.socket.pending()
-                    else [k.data for k, _ in waiting.select()]
+                    else [key.data for key, _ in selector.select()]
                 )
-                if not all(act() for act in ready):
+                if not all(handler() for handler in ready):
                     return
 
     def _send(self) -> bool:
@@ -171,7 +173,7 @@ class _Relay(threading.Thread):
 
 
 class _Channels:
-    """One open websocket to a pod, as messages by channel."""
+    """An open WebSocket to a pod that carries (channel, data) messages."""
 
     def __init__(self, connection: Any) -> None:
         self._connection = connection
@@ -181,17 +183,15 @@ class _Channels:
         return iter(self.next, None)
 
     def next(self) -> tuple[int, bytes] | None:
-        """Gives the next message, of no channel where it only keeps the websocket alive; None at the end."""
+        """Return the next message, or None once closed. Keep-alive frames have channel -1."""
         from websocket import ABNF
 
         kind, data = self._connection.recv_data(control_frame=True)
         if kind == ABNF.OPCODE_CLOSE:
             return None
-        return (
-            (data[0], bytes(data[1:]))
-            if data and kind in (ABNF.OPCODE_BINARY, ABNF.OPCODE_TEXT)
-            else (-1, b"")
-        )
+        if data and kind in (ABNF.OPCODE_BINARY, ABNF.OPCODE_TEXT):
+            return data[0], bytes(data[1:])
+        return -1, b""
 
     def send(self, channel: int, data: bytes) -> None:
         self._connection.send_binary(bytes([channel]) + data)
@@ -201,26 +201,20 @@ class _Channels:
 def _channels(
     api: KubernetesApi, namespace: str, pod: str, what: str, query: Sequence[tuple[str, str]]
 ) -> Iterator[_Channels]:
-    """Opens a websocket to a pod through the API server in use.
-
-    Raises
-    ------
-    KubernetesError
-        It was refused, or nobody answered in time.
-    """
+    """Open a WebSocket to a pod through the current API server. Raise `KubernetesError` on failure."""
     import websocket
 
     server = urlsplit(api.server)
-    limits = api.timeouts
+    timeouts = api.timeouts
     path = f"/api/v1/namespaces/{quote(namespace)}/pods/{quote(pod)}/{what}?{urlencode(query)}"
     permission.insist()
     try:
-        with api.open_socket() as to_api:
-            to_api.settimeout(limits.answer_s)
+        with api.open_socket() as api_socket:
+            api_socket.settimeout(timeouts.answer_s)
             connection: Any = websocket.WebSocket()
             connection.connect(
                 f"wss://{server.netloc}{server.path}{path}",
-                socket=to_api,
+                socket=api_socket,
                 subprotocols=[_PROTOCOL],
                 header=[f"{name}: {value}" for name, value in api.proof.items()],
             )
@@ -229,9 +223,9 @@ def _channels(
             finally:
                 connection.shutdown()
     except websocket.WebSocketBadStatusException as error:
-        said = error.resp_body or b""
+        body = error.resp_body or b""
         if error.status_code == 500 and urlsplit(api.server) == server:
-            api.turn()  # each server has an etcd member of its own, and only this one may be ill
-        raise refusal(error.status_code, said.decode(errors="replace")) from None
+            api.turn()  # each server uses its local etcd member, so the others may be healthy
+        raise refusal(error.status_code, body.decode(errors="replace")) from None
     except (OSError, websocket.WebSocketException) as error:
         raise KubernetesError(f"no answer from {pod} through the Kubernetes API: {error}") from None

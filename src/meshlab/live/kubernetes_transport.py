@@ -1,4 +1,4 @@
-"""HTTPS to the first of several Kubernetes API servers that answers: time-outs, failover, refusals."""
+"""HTTPS transport for the Kubernetes API, with timeouts and failover between API servers."""
 
 from __future__ import annotations
 
@@ -23,18 +23,18 @@ Object = dict[str, Any]
 
 Objects = list[Object]
 CONNECTIONS = 16
-"""How many connections to each server are kept open: more than a plan has lookers."""
+"""Connections pooled per server. This exceeds the number of threads that read state for a plan."""
 
 
 class KubernetesError(LiveError):
-    """The Kubernetes API refused, or no API server answered.
+    """The Kubernetes API rejected a request, or no API server was reachable.
 
     Attributes
     ----------
     code
-        HTTP status; 0 when no server answered.
+        The HTTP status, or 0 without a response.
     reason
-        The API's own word (NotFound, Conflict, Forbidden, …); Unreachable when no server answered.
+        The status reason, such as NotFound or Conflict, or Unreachable without a response.
     """
 
     def __init__(self, message: str, code: int = 0, reason: str = "Unreachable") -> None:
@@ -50,7 +50,7 @@ class KubernetesError(LiveError):
 
 @dataclass(frozen=True)
 class Timeouts:
-    """Seconds: to connect, for an answer, and for the silence of a watch (servers send a bookmark each minute)."""
+    """Connect, read and watch-idle timeouts. Servers send a watch bookmark every minute."""
 
     connect_s: float = 3.0
     answer_s: float = 10.0
@@ -98,7 +98,7 @@ def decode_object(body: str | bytes) -> Object:
 
 
 class Transport:
-    """Calls to the first of several API servers that answers."""
+    """Sends each request to the first reachable API server."""
 
     def __init__(
         self,
@@ -123,13 +123,7 @@ class Transport:
         self._kinds: dict[str, dict[str, Object]] = {}
 
     def tls(self) -> ssl.SSLContext:
-        """Gives a TLS context of its own to another client that goes through the API server.
-
-        Raises
-        ------
-        KubernetesError
-            The kubeconfig's certificates are none.
-        """
+        """Create a TLS context for the API server. Raise `KubernetesError` if the certificates are invalid."""
         try:
             return self._kubeconfig.tls()
         except ValueError as error:
@@ -144,21 +138,21 @@ class Transport:
 
     @property
     def timeouts(self) -> Timeouts:
-        """How long the servers are waited for, for the same client."""
+        """The request timeouts."""
         return self._timeouts
 
     @property
     def hosts(self) -> tuple[str, ...]:
-        """The API servers by their hosts."""
+        """The hosts of all API servers."""
         return tuple(self._hosts)
 
     @property
     def proof(self) -> dict[str, str]:
-        """The header that says who asks, for the same client; none where the certificate in :meth:`tls` does."""
+        """The Authorization header. Empty with client certificate authentication."""
         return {name: value for name, value in self._headers.items() if name == "Authorization"}
 
     def close(self) -> None:
-        """Closes the connections."""
+        """Close the pooled connections."""
         for _, pool in self._servers:
             pool.clear()
 
@@ -177,16 +171,16 @@ class Transport:
         return self._url(self._current)
 
     def _url(self, number: int) -> str:
-        """Gives where a server is now: the way to a machine may lead elsewhere after it was stopped."""
+        """Return a server's current URL. Its address may change after the machine has been stopped."""
         return self._servers[number][0].format(self._dial(self._hosts[number]))
 
     @property
     def host(self) -> str:
-        """Host of the API server in use, as its certificate has it."""
+        """The host of the current API server, as listed in its certificate."""
         return self._hosts[self._current]
 
     def turn(self) -> None:
-        """Makes the next server the one in use."""
+        """Switch to the next API server."""
         self._current = (self._current + 1) % len(self._servers)
 
     # --- calls -------------------------------------------------------------------------------------------------
@@ -204,21 +198,21 @@ class Transport:
         answer_s: float | None,
         extra: Mapping[str, str] | None = None,
     ) -> tuple[int, Any]:
-        """Sends to the first server that answers, beginning with the one in use; gives (status, response)."""
+        """Try each server, starting with the current one, and return the first (status, response)."""
         import urllib3
 
         failures = []
         first = self._current
-        for number in (*range(first, len(self._servers)), *range(first)):
-            url = self._hosts[number]
-            pool = self._servers[number][1]
+        for index in (*range(first, len(self._servers)), *range(first)):
+            url = self._hosts[index]
+            pool = self._servers[index][1]
             headers = {**(extra or {}), **self._headers}
-            limit = urllib3.Timeout(
+            timeout = urllib3.Timeout(
                 connect=self._timeouts.connect_s, read=answer_s or self._timeouts.answer_s
             )
             permission.insist()
             try:
-                url = self._url(number)
+                url = self._url(index)
                 response = send_request(
                     pool,
                     method,
@@ -226,13 +220,13 @@ class Transport:
                     headers,
                     body,
                     content_type,
-                    timeout=limit,
+                    timeout=timeout,
                     preload_content=False,
                 )
                 return int(response.status), response
             except (urllib3.exceptions.HTTPError, LiveError) as error:
                 failures.append(f"{url}: {error_text(error)}")
-                if self._current == number:  # concurrent failures must not rotate back to this server
+                if self._current == index:  # concurrent failures must not rotate back to this server
                     self.turn()
         raise KubernetesError("no Kubernetes API server answers: " + "; ".join(failures))
 
@@ -245,7 +239,9 @@ class Transport:
         body: Any = None,
         content_type: str = "application/json",
     ) -> Object:
-        """One call with a JSON answer. Only what may safely be repeated should be sent: a silent server may have acted.
+        """Send a request and decode the JSON response.
+
+        The request must be idempotent, because a server that timed out may have processed it.
 
         Raises
         ------
@@ -253,8 +249,8 @@ class Transport:
             The API refused or no server answered.
         """
         text = self.text(method, path, query=query, body=body, content_type=content_type)
-        found: Object = json.loads(text) if text.strip() else {}
-        return found
+        decoded: Object = json.loads(text) if text.strip() else {}
+        return decoded
 
     def text(
         self,
@@ -265,7 +261,7 @@ class Transport:
         body: Any = None,
         content_type: str = "application/json",
     ) -> str:
-        """One call with a text answer (logs, health checks).
+        """Send a request and return the response as text, for logs and health checks.
 
         Raises
         ------
@@ -292,7 +288,7 @@ class Transport:
             failure = refusal(status, text)
             if status < 500:
                 break
-            self.turn()  # each server has an etcd member of its own, and only this one may be ill
+            self.turn()  # each server uses its local etcd member, so the others may be healthy
             if method != "GET":
                 break
         raise failure

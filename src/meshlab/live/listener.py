@@ -1,7 +1,7 @@
-"""A listener that knows each connection from the moment the kernel gave it, so that none outlives it.
+"""An asyncio listener that tracks every accepted connection, so that none leaks on shutdown.
 
-asyncio's own servers have a gap in which a socket belongs to nobody: a connection that was accepted but whose protocol
-was not called yet is in no list of its server. It outlives ``close``, or is left open to the garbage collector.
+asyncio's servers do not track a connection between accepting it and calling its protocol. Such a connection
+survives ``close`` or is left to the garbage collector.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 Serve = Callable[[socket.socket, Any], Coroutine[Any, Any, None]]
-"""Serves one accepted connection: its socket, and the peer's address as the kernel gives it."""
+"""A coroutine function that takes an accepted socket and the peer's address."""
 
 Ends = tuple[asyncio.StreamReader, asyncio.StreamWriter]
-"""One side of a connection that is carried on."""
+"""One side of a relayed connection."""
 
 CHUNK = 64 * 1024
 _LINGER_S = 1.0
@@ -27,18 +27,18 @@ _FULL_PAUSE_S = 0.5
 
 
 class SocketListener:
-    """Accepts the connections of one listening socket, each served by a task of its own that is known from the start.
+    """Accepts connections on a socket and serves each in a tracked task.
 
-    It accepts once it is made, which never waits, so that nobody can be cancelled half-way.
+    The constructor starts accepting without awaiting, so setup cannot be cancelled halfway.
 
     Parameters
     ----------
     listening
-        A bound socket that listens; it is closed with this object.
+        A listening socket, which is closed with this object.
     serve
-        Called for each connection; the socket is closed when what it gives is over, also if it never began.
+        The connection handler. The socket is closed when its task finishes, even if it never started.
     backlog
-        How many connections are accepted in one turn of the event loop.
+        The maximum number of connections accepted per event loop iteration.
     """
 
     def __init__(self, listening: socket.socket, serve: Serve, *, backlog: int = 256) -> None:
@@ -53,7 +53,7 @@ class SocketListener:
 
     @property
     def busy(self) -> bool:
-        """Whether it listens, or serves connections that it accepted."""
+        """Whether the socket is listening or any connection is open."""
         return self._socket.fileno() >= 0 or bool(self._tasks)
 
     def _accept(self) -> None:
@@ -65,7 +65,7 @@ class SocketListener:
             except OSError as error:
                 if error.errno not in _FULL:
                     raise
-                self._loop.remove_reader(self._socket)  # it stays readable: look again when some may be free
+                self._loop.remove_reader(self._socket)  # it stays readable, so pause to avoid spinning
                 self._pause = self._loop.call_later(_FULL_PAUSE_S, self._again)
                 return
             accepted.setblocking(False)
@@ -79,12 +79,12 @@ class SocketListener:
         self._loop.add_reader(self._socket, self._accept)
 
     def drop(self) -> None:
-        """Ends every connection, and goes on listening."""
+        """Close all connections but keep listening."""
         for task in self._tasks:
             task.cancel()
 
     def close(self) -> None:
-        """Stops listening at once; connections go on."""
+        """Stop listening but leave the connections open."""
         if self._pause is not None:
             self._pause.cancel()
             self._pause = None
@@ -93,7 +93,7 @@ class SocketListener:
             self._socket.close()
 
     async def end(self) -> None:
-        """Stops listening and ends every connection; nothing of it is left then."""
+        """Stop listening, close all connections and wait for their tasks."""
         self.close()
         self.drop()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -106,24 +106,24 @@ def _close(accepted: socket.socket, _: object) -> None:
 
 
 def abort(transport: asyncio.WriteTransport) -> None:
-    """Ends a connection at once, also one of TLS that was closed twice: of that, Python 3.11.2 has forgotten all."""
+    """Abort a connection. On Python 3.11.2 a TLS transport closed twice raises AttributeError, which is ignored."""
     with contextlib.suppress(AttributeError):
         transport.abort()
 
 
 async def opened(accepted: socket.socket, protocol: asyncio.Protocol) -> asyncio.Transport:
-    """Gives the transport of an accepted connection, its protocol told."""
+    """Connect a protocol to an accepted socket and return the transport."""
     transport, _ = await asyncio.get_running_loop().connect_accepted_socket(lambda: protocol, accepted)
     assert isinstance(transport, asyncio.Transport)
     return transport
 
 
 async def streams(accepted: socket.socket) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    """Gives reader and writer of an accepted connection."""
+    """Return a reader and a writer for an accepted socket."""
     reader = asyncio.StreamReader()
     writers: list[asyncio.StreamWriter] = []
-    told = asyncio.StreamReaderProtocol(reader, lambda _, writer: writers.append(writer))
-    await opened(accepted, told)
+    protocol = asyncio.StreamReaderProtocol(reader, lambda _, writer: writers.append(writer))
+    await opened(accepted, protocol)
     return reader, writers[0]
 
 
@@ -133,22 +133,22 @@ async def both_ways(
     broke: Callable[[BaseException], None] = lambda _: None,
     heard: Callable[[], None] = lambda: None,
 ) -> None:
-    """Copies until either side ends, then gives what is under way a moment to arrive.
+    """Copy data in both directions until either side closes, then briefly flush pending data.
 
     Parameters
     ----------
-    near, far
-        The side that called, which is closed at the end, and the one that it reaches.
-    broke
-        Told what broke a side, before the near one learns of it.
-    heard
-        Told whenever the far side said something.
+    client, upstream
+        The two sides. The client side is closed afterwards.
+    on_error
+        Called with a copy error before the client side is closed.
+    on_data
+        Called whenever data arrives from upstream.
     """
-    ways = [asyncio.create_task(_copy(near[0], far[1])), asyncio.create_task(_copy(far[0], near[1], heard))]
+    tasks = [asyncio.create_task(_copy(near[0], far[1])), asyncio.create_task(_copy(far[0], near[1], heard))]
     try:
-        await asyncio.wait(ways, return_when=asyncio.FIRST_COMPLETED)
-        for way in ways:
-            if way.done() and (error := way.exception()) is not None:
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        for task in tasks:
+            if task.done() and (error := task.exception()) is not None:
                 broke(error)
         with contextlib.suppress(OSError, TimeoutError):
             async with asyncio.timeout(_LINGER_S):
@@ -156,9 +156,9 @@ async def both_ways(
                 near[1].close()
                 await near[1].wait_closed()
     finally:
-        for way in ways:
-            way.cancel()
-        await asyncio.gather(*ways, return_exceptions=True)
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
 
 
 async def _copy(

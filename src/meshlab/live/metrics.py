@@ -20,7 +20,7 @@ _PART = 1 << 16
 
 
 class MetricsError(LiveError):
-    """There are no numbers to be had; ``silent`` where nobody answered."""
+    """The metrics could not be read. `silent` is True if the endpoint was unreachable."""
 
     def __init__(self, message: str, *, silent: bool = False) -> None:
         super().__init__(message)
@@ -34,35 +34,36 @@ def etcd_metrics(
     dial: Callable[[str], str] = lambda address: address,
     timeout_s: float = 5.0,
 ) -> Iterator[bytes]:
-    """Gives ``/metrics`` of the etcd on a machine, in parts.
+    """Yield the ``/metrics`` response of a node's etcd in chunks.
 
-    etcd answers to whoever its own authority vouches for (``--client-cert-auth``), so that is asked for a certificate,
-    for a quarter of an hour and in memory only.
+    etcd requires a client certificate (``--client-cert-auth``), so a 15-minute one is issued in memory from its CA.
 
     Raises
     ------
     MetricsError
-        Nobody answers there, or it refuses.
+        etcd is unreachable or rejects the request.
     """
     import urllib3
 
     from meshlab.live.talos import pki
 
-    own = pki.issue(authority, usage="client", common_name="meshlab-reader", lifetime=timedelta(minutes=15))
+    client_pair = pki.issue(
+        authority, usage="client", common_name="meshlab-reader", lifetime=timedelta(minutes=15)
+    )
     context = ssl.create_default_context(cadata=authority.certificate)
-    load_pair(context, own.certificate.encode(), pki.standard_key_pem(own.key).reveal_bytes())
+    load_pair(context, client_pair.certificate.encode(), pki.standard_key_pem(client_pair.key).reveal_bytes())
     permission.insist()
     pool = urllib3.PoolManager(ssl_context=context, server_hostname=address, retries=False)
     try:
-        answer = pool.request(
+        response = pool.request(
             "GET",
             f"https://{dial(address)}:{ETCD_PORT}/metrics",
             timeout=urllib3.Timeout(connect=timeout_s / 2, read=timeout_s),
             preload_content=False,
         )
-        if answer.status != 200:
-            raise MetricsError(f"etcd on {address} returned HTTP {answer.status}")
-        yield from answer.stream(_PART)
+        if response.status != 200:
+            raise MetricsError(f"etcd on {address} returned HTTP {response.status}")
+        yield from response.stream(_PART)
     except urllib3.exceptions.HTTPError as error:
         raise MetricsError(f"cannot read etcd metrics on {address}: {_cause(error)}", silent=True) from None
     finally:
@@ -70,7 +71,7 @@ def etcd_metrics(
 
 
 def _cause(error: Exception) -> str:
-    """Gives the reason at the bottom of an error, without the objects and the URL around it."""
+    """Return an error's underlying reason, without object representations or the URL."""
     inner = error.args[0] if error.args else error
     text = str(getattr(inner, "reason", None) or getattr(error, "reason", None) or inner)
     return re.split(r">: |\): ", text)[-1]

@@ -1,7 +1,7 @@
-"""Who may still act: every live client asks just before it sends a request.
+"""A fencing check that every live client runs immediately before sending a request.
 
-A process can be stopped at any instant and go on an hour later, when another has taken its place. So the question is
-put at the last moment, by the clients themselves; who answers is whoever runs the work (a runner and its lease).
+A process can be suspended and resume after another has taken over its lease. The runner therefore installs a
+lease check here, and the clients call it as late as possible.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from contextvars import ContextVar
 
 
 def _anybody() -> None:
-    """Lets everything through: what is asked outside of a run."""
+    """Allow every request. This is the default outside a run."""
 
 
 _asked: ContextVar[Callable[[], None]] = ContextVar("permission", default=_anybody)
@@ -20,7 +20,7 @@ _asked: ContextVar[Callable[[], None]] = ContextVar("permission", default=_anybo
 
 @contextmanager
 def given_by(permit: Callable[[], None]) -> Iterator[None]:
-    """Has `permit` asked before each request that this thread sends in the `with` block; it raises to refuse."""
+    """Call `permit` before each request that this thread sends in the block. It raises to block the request."""
     token = _asked.set(permit)
     try:
         yield
@@ -29,5 +29,5 @@ def given_by(permit: Callable[[], None]) -> Iterator[None]:
 
 
 def insist() -> None:
-    """Returns where a request may be sent now, and raises what the one who permits raises where it may not."""
+    """Run the installed check, which raises if no request may be sent."""
     _asked.get()()

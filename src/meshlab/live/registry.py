@@ -113,7 +113,9 @@ def architectures(
             platforms = []
         if not platforms:
             raise RegistryError("unavailable", "the manifest names no platform")
-        return frozenset(str(one["architecture"])[:20] for one in platforms if one["os"] == "linux")
+        return frozenset(
+            str(platform["architecture"])[:20] for platform in platforms if platform["os"] == "linux"
+        )
     except (AttributeError, KeyError, RecursionError, TypeError, ValueError):
         raise RegistryError("unavailable", f"{image.host} did not respond like an OCI registry") from None
 
@@ -151,9 +153,12 @@ class _Repository:
         scheme, _, rest = challenge.partition(" ")
         if scheme.lower() != "bearer":
             return self._basic
-        given = {key.lower(): value or "" for key, value in parse_dict_header(rest).items()}
-        query = {"service": given.get("service", ""), "scope": f"repository:{self._image.repository}:pull"}
-        url = given["realm"] + ("&" if "?" in given["realm"] else "?") + urlencode(query)
+        parameters = {key.lower(): value or "" for key, value in parse_dict_header(rest).items()}
+        query = {
+            "service": parameters.get("service", ""),
+            "scope": f"repository:{self._image.repository}:pull",
+        }
+        url = parameters["realm"] + ("&" if "?" in parameters["realm"] else "?") + urlencode(query)
         granted = self._decode(self._get(url, self._basic))
         return Secret(f"Bearer {granted.get('token') or granted['access_token']}")
 
@@ -161,8 +166,10 @@ class _Repository:
         host = self._image.host
         # A 403 without the API's error list may come from a proxy or firewall that the nodes do not use.
         if response.status == 401 or (response.status == 403 and b'"errors"' in response.body):
-            who = "with the given credentials" if self._basic else "without credentials"
-            raise RegistryError("denied", f"{host} denies access {who}, or the repository does not exist")
+            auth_description = "with the given credentials" if self._basic else "without credentials"
+            raise RegistryError(
+                "denied", f"{host} denies access {auth_description}, or the repository does not exist"
+            )
         if response.status != 200:
             raise RegistryError("unavailable", f"{host} responded with HTTP {response.status}")
         return json.loads(response.body)

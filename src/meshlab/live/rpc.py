@@ -11,11 +11,11 @@ os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 os.environ.setdefault("GRPC_VERBOSITY", "ERROR")
 
 MAX_MESSAGE_BYTES = 32 * 1024 * 1024
-"""Largest message each way, as Talos sets it (facts: talos-omni-kubespan §1.5)."""
+"""The maximum message size in either direction, matching the limit of Talos."""
 
 
 def methods(service: Any) -> Iterator[tuple[Any, str, Any, Any]]:
-    """Give each method of a service descriptor with its path, request class and response class."""
+    """Yield each method of a service descriptor with its path, request class and response class."""
     from google.protobuf.message_factory import GetMessageClass
 
     for method in service.methods:
@@ -28,7 +28,7 @@ def methods(service: Any) -> Iterator[tuple[Any, str, Any, Any]]:
 
 
 class Stub:
-    """The methods of one service as callables of their own names, on a sync or an asyncio channel."""
+    """A client stub with one callable attribute per service method, on a sync or asyncio channel."""
 
     def __init__(self, channel: Any, service: Any) -> None:
         for method, path, request, response in methods(service):
@@ -46,7 +46,7 @@ class Stub:
 
 
 def handler(service: Any, implementation: object) -> Any:
-    """Give the generic handler that serves the methods which ``implementation`` has, under their gRPC names.
+    """Create a generic handler that dispatches each RPC to the method of the same name on `implementation`.
 
     Methods that it lacks are answered with UNIMPLEMENTED by gRPC itself.
     """

@@ -1,4 +1,4 @@
-"""A value that must not be seen: it masks itself everywhere and is opened only on purpose."""
+"""A wrapper that masks a secret value in all output until it is explicitly revealed."""
 
 from __future__ import annotations
 
@@ -12,22 +12,21 @@ T = TypeVar("T", bound=str | bytes)
 
 
 class SecretLeak(TypeError):
-    """Something tried to write a secret where it does not belong (JSON, iteration, concatenation)."""
+    """A secret was used in an operation that could expose it, such as iteration or concatenation."""
 
 
 class Secret(Generic[T]):
     """A secret string or byte string that shows ``********`` wherever it is shown.
 
-    ``repr``, ``str``, ``format``, ``%s``, f-strings, tracebacks, ``vars`` and dataclass reprs give the mask.
-    ``pickle`` carries the mask in place of the value. ``json`` refuses it by itself; pass ``default=Secret.mask``
-    to write the mask instead. Only :meth:`reveal` gives the value.
+    ``repr``, ``str``, formatting, tracebacks and ``pickle`` all contain the mask instead of the value. ``json``
+    raises an error unless ``default=Secret.mask`` is passed. Use :meth:`reveal` to get the value.
 
     Parameters
     ----------
     value
-        The secret, text or bytes. Another Secret is taken over as it is.
+        The secret text or bytes, or another Secret to copy.
     name
-        What it is, in a few words ("Vault root token"); shown with the mask, so it must not be secret itself.
+        A short label, such as "Vault root token". It is displayed, so it must not be secret.
 
     Examples
     --------
@@ -49,31 +48,31 @@ class Secret(Generic[T]):
         if not isinstance(value, (str, bytes)):
             raise TypeError(f"a Secret holds text or bytes, not {type(value).__name__}")
         self.__name = name
-        # A closure, not an attribute: debuggers and object dumpers that walk slots meet a function, not the value.
+        # The closure hides the value from debuggers and object dumpers that walk slots.
         self.__open: Callable[[], T] = _closed(value)
 
     @property
     def name(self) -> str:
-        """What this secret is; never the secret."""
+        """The non-secret label."""
         return self.__name
 
     def reveal(self) -> T:
-        """Give the value itself. Call it at the last moment, where the value leaves the process."""
+        """Return the value. Call this as late as possible, where the value leaves the process."""
         return self.__open()
 
     def reveal_bytes(self) -> bytes:
-        """Give the value as bytes (text is encoded as UTF-8)."""
+        """Return the value as bytes, encoding text as UTF-8."""
         value: str | bytes = self.__open()
         return value.encode() if isinstance(value, str) else value
 
     def reveal_text(self) -> str:
-        """Give the value as text (bytes are decoded as UTF-8)."""
+        """Return the value as text, decoding bytes as UTF-8."""
         value: str | bytes = self.__open()
         return value.decode() if isinstance(value, bytes) else value
 
     @staticmethod
     def mask(value: object = None) -> str:
-        """Give the mask for a Secret; for use as ``json.dumps(…, default=Secret.mask)``."""
+        """Return the mask, for use in ``json.dumps(…, default=Secret.mask)``."""
         if value is None or isinstance(value, Secret):
             return MASK
         raise TypeError(f"{type(value).__name__} is not JSON serializable")

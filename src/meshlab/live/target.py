@@ -1,4 +1,4 @@
-"""Where the live systems are: the real ones, or the embedded cluster on this machine. Only endpoints differ."""
+"""Targets: the endpoints, access rules and timeouts for real infrastructure or a local emulated cluster."""
 
 from __future__ import annotations
 
@@ -27,19 +27,19 @@ class NotRunning(LiveError):
 
 
 _RUNNING = "running"
-"""In the directory of an embedded target: a file that its supervisor keeps locked for as long as it lives."""
+"""A file in an emulated cluster's directory that is locked while the supervisor runs."""
 
 
 def hold(directory: Path) -> None:
-    """Says that this process runs the embedded cluster of a directory, until it ends in whatever way."""
+    """Mark this process as the supervisor of the emulated cluster in `directory`, until it exits."""
     import fcntl
 
     descriptor = os.open(directory / _RUNNING, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-    fcntl.flock(descriptor, fcntl.LOCK_EX)  # kept open on purpose: the lock goes with the process
+    fcntl.flock(descriptor, fcntl.LOCK_EX)  # never closed: process exit releases the lock
 
 
 def ended(directory: Path) -> bool:
-    """Whether the supervisor of this directory has ended; False where none ever said that it runs."""
+    """Return whether the directory's supervisor has exited. False if none was ever started."""
     import fcntl
 
     try:
@@ -51,7 +51,7 @@ def ended(directory: Path) -> bool:
 
 
 def state_root() -> Path:
-    """Gives the directory that holds journals, strongboxes and embedded clusters.
+    """Return the directory for journals, secret stores and emulated clusters.
 
     ``$MESHLAB_STATE``, else ``~/.local/state/meshlab``.
     """
@@ -75,7 +75,7 @@ class DialRule:
     to: str
 
     def apply(self, address: str) -> str | None:
-        """Gives the address to dial, or None where the rule does not concern this address."""
+        """Return the translated address, or None if the rule does not match."""
         try:
             host = ipaddress.ip_address(address)
         except ValueError:
@@ -90,11 +90,12 @@ class DialRule:
 
 @dataclass(frozen=True)
 class ReachRule:
-    """How the machines of one network are reached from here, by one of the ways in `meshlab.live.access.table`.
+    """The access method `by` for the machines in the network `source`. See `meshlab.live.access`.
 
-    ``private``: at their cluster addresses (a VPN, a peering, the same rack); ``public``: at the public address that
-    AWS gives for them now; ``jump``: through the SSH host in ``through`` (``user@host`` or ``user@host:port``);
-    ``endpoint``: through the control planes in ``through``, separated by commas, which pass Talos' calls on.
+    - ``private``: connect to the cluster address, over a VPN, peering or local network.
+    - ``public``: connect to the instance's current public address in AWS.
+    - ``jump``: tunnel through the SSH host in `through` (``user@host[:port]``).
+    - ``endpoint``: proxy Talos calls through the comma-separated control-plane nodes in `through`.
     """
 
     source: str
@@ -102,7 +103,7 @@ class ReachRule:
     through: str = ""
 
     def holds_for(self, address: str) -> bool:
-        """Whether it is about this address."""
+        """Return whether the address is in the rule's network."""
         try:
             return ipaddress.ip_address(address) in ipaddress.ip_network(self.source)
         except ValueError:
@@ -111,10 +112,10 @@ class ReachRule:
 
 @dataclass(frozen=True)
 class Patience:
-    """How long live work waits: polling intervals and deadlines, all in seconds.
+    """Polling intervals and timeouts for live operations, in seconds.
 
-    The defaults suit the real systems (facts: an AMI boots in 40-90 s, a bare-metal install takes minutes, an
-    etcd learner is promoted within 10 min). The embedded cluster answers in fractions of these.
+    The defaults suit real systems: an AMI boots in 40-90 s, a bare-metal install takes minutes, and an etcd
+    learner is promoted within 10 min.
     """
 
     poll: float = 5.0
@@ -135,7 +136,7 @@ class Patience:
 
     @classmethod
     def short(cls) -> Patience:
-        """Gives the times that suit an embedded cluster: seconds at rest, minutes beside other work."""
+        """Return timeouts for an emulated cluster, which needs seconds when idle and minutes on a busy host."""
         return cls(
             poll=0.25,
             call=10.0,
@@ -155,13 +156,7 @@ class Patience:
 
     @classmethod
     def from_dict(cls, data: Mapping[str, Any]) -> Patience:
-        """Gives the times that are said, and the defaults for the others.
-
-        Raises
-        ------
-        ValueError
-            A name is unknown, or a time is no number of seconds over zero.
-        """
+        """Override the defaults from a mapping. Raise `ValueError` for an unknown name or invalid duration."""
         if not isinstance(data, Mapping):
             raise ValueError(f"`patience` must map timeout names to seconds, got {str(data)[:60]!r}")
         known = {f.name for f in fields(cls)}
@@ -240,10 +235,12 @@ class Target:
 
     def dial(self, address: str) -> str:
         """Return a machine's address after `dial_rules`; raise `NoTarget` if it leaves an embedded cluster."""
-        found = next((to for rule in self.dial_rules if (to := rule.apply(address)) is not None), address)
-        if not self.real and not _on_this_machine(found):
+        translated = next(
+            (to for rule in self.dial_rules if (to := rule.apply(address)) is not None), address
+        )
+        if not self.real and not _on_this_machine(translated):
             raise NoTarget(f"refusing to connect to {address}: outside the embedded cluster")
-        return found
+        return translated
 
     def way_to(self, address: str) -> ReachRule:
         """Return the `reach` rule for an address."""
@@ -290,13 +287,13 @@ class Target:
         NotRunning
             The file describes an embedded cluster whose supervisor has exited.
         """
-        found = cls._read(Path(path))
-        if not found.real and ended(found.directory):
+        target = cls._read(Path(path))
+        if not target.real and ended(target.directory):
             raise NotRunning(
-                f"the embedded cluster in {found.directory} is not running: its supervisor exited unexpectedly; run"
+                f"the embedded cluster in {target.directory} is not running: its supervisor exited unexpectedly; run"
                 " `meshlab emulate up` to start a new one, or `meshlab emulate down` to clean up"
             )
-        return found
+        return target
 
     @classmethod
     def _read(cls, path: Path) -> Target:
@@ -308,11 +305,11 @@ class Target:
                 raise ValueError("expected a JSON object with a `name` key")
             if "format" in data and version is None:
                 raise ValueError(f"unknown format {str(data['format'])[:40]!r}")
-            known = [*(f.name for f in fields(cls) if f.name != "clients"), "format"]
+            known_keys = [*(f.name for f in fields(cls) if f.name != "clients"), "format"]
             for key in data:
-                if key not in known:
-                    raise ValueError(f"unknown key {key[:40]!r}; known: {', '.join(known)}")
-            found = cls(
+                if key not in known_keys:
+                    raise ValueError(f"unknown key {key[:40]!r}; known: {', '.join(known_keys)}")
+            target = cls(
                 name=_text(data, "name", _NAME),
                 directory=Path(_text(data, "directory", _ANY, "") or path.parent),
                 region=_text(data, "region", _REGION, "us-east-1"),
@@ -329,8 +326,8 @@ class Target:
                 vault_token_file=_file(data, "vault_token_file", path),
                 registry_auth_file=_file(data, "registry_auth_file", path),
             )
-            _insist_on_this_machine(found)
-            return found
+            _insist_on_this_machine(target)
+            return target
         except ValueError as error:
             raise InputError.single(path, f"not a target file: {error}", hint) from None
 
@@ -349,13 +346,13 @@ class Target:
     @classmethod
     def for_loopback(cls, directory: Path, **settings: Any) -> Target:
         """Return an embedded target with short timeouts that maps 10.0.0.0/8 to 127.0.0.0/8."""
-        given: dict[str, Any] = {
+        defaults: dict[str, Any] = {
             "name": "embedded",
             "dial_rules": (DialRule("10.0.0.0/8", "127.0.0.0/8"),),
             "patience": Patience.short(),
             "real": False,
         }
-        return cls(directory=directory, **(given | settings))
+        return cls(directory=directory, **(defaults | settings))
 
 
 _FORMAT_1_KEYS = frozenset(
@@ -382,9 +379,9 @@ def _text(data: Mapping[str, Any], key: str, form: re.Pattern[str], default: str
 
 
 def _file(data: Mapping[str, Any], key: str, beside: Path) -> str:
-    """Gives the file that a key names, counted from the target's own folder; nothing where it names none."""
-    named = _text(data, key, _ANY, "")
-    return str(beside.parent.absolute() / Path(named).expanduser()) if named else ""
+    """Resolve a path relative to the target file. Return an empty string if the key is unset."""
+    value = _text(data, key, _ANY, "")
+    return str(beside.parent.absolute() / Path(value).expanduser()) if value else ""
 
 
 def _flag(data: Mapping[str, Any], key: str, default: bool) -> bool:
@@ -433,13 +430,13 @@ def _reach_rule(value: Any) -> ReachRule:
 def _fingerprints(value: Any) -> dict[str, str]:
     if not isinstance(value, dict):
         raise ValueError(f"`fingerprints` must map IP addresses to fingerprints, got {str(value)[:60]!r}")
-    for address, named in value.items():
+    for address, fingerprint in value.items():
         if not _is_address(address):
             raise ValueError(f"`fingerprints` key {address[:40]!r} is not an IP address")
-        if not isinstance(named, str) or not _FINGERPRINT.fullmatch(named):
+        if not isinstance(fingerprint, str) or not _FINGERPRINT.fullmatch(fingerprint):
             raise ValueError(
                 f"the fingerprint of {address} must be the base64 SHA-256 from its console (its UUID in Omni mode),"
-                f" got {str(named)[:60]!r}"
+                f" got {str(fingerprint)[:60]!r}"
             )
     return value
 
@@ -475,17 +472,15 @@ def _is_embedded(target: Target) -> bool:
 
 
 def _insist_on_this_machine(target: Target) -> None:
-    """Refuses a file that calls something beyond this machine the embedded cluster."""
+    """Reject a target that is marked as emulated but could contact a remote host."""
     if target.real:
         return
-    places = [str(ipaddress.ip_network(rule.to).network_address) for rule in target.dial_rules]
-    places += [urlsplit(url).hostname or "" for url in (target.aws_endpoint, target.omni_endpoint) if url]
-    # Endpoints are dialled as machines are, and `dial` refuses what is beyond.
-    places += [
-        rule.through.rpartition("@")[2].partition(":")[0] for rule in target.reach if rule.by == "jump"
-    ]
-    beyond = [place for place in places if not _on_this_machine(place)]
-    if beyond:
-        raise ValueError(f"`real` is false, but {beyond[0]} is not a loopback address")
+    hosts = [str(ipaddress.ip_network(rule.to).network_address) for rule in target.dial_rules]
+    hosts += [urlsplit(url).hostname or "" for url in (target.aws_endpoint, target.omni_endpoint) if url]
+    # Talos endpoints need no check here, because `dial` rejects remote addresses.
+    hosts += [rule.through.rpartition("@")[2].partition(":")[0] for rule in target.reach if rule.by == "jump"]
+    remote_hosts = [host for host in hosts if not _on_this_machine(host)]
+    if remote_hosts:
+        raise ValueError(f"`real` is false, but {remote_hosts[0]} is not a loopback address")
     if not target.aws_endpoint:
         raise ValueError("`real` is false, but without aws_endpoint a real AWS account would be used")

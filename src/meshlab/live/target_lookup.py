@@ -14,12 +14,12 @@ def target_for(name: str, topology: Topology) -> Target:
     ``live`` is in the spec's AWS region, and reaches its instances at their public addresses if all have one. A real
     target without an Omni endpoint gets the spec's.
     """
-    found = Target.named(name)
+    target = Target.named(name)
     region = topology.aws_region
     site = next((s for s in topology.sites if s.place == "aws-region" and s.region == region), None)
     if name == "live" and region and site is not None:
         public = site.network and all(m.public_address for m in topology.machines if m.site == site.name)
-        found = replace(found, region=region, reach=(ReachRule(site.network, "public"),) if public else ())
-    if found.real and topology.orchestrator is not None and not found.omni_endpoint:
-        return replace(found, omni_endpoint=topology.orchestrator.endpoint)
-    return found
+        target = replace(target, region=region, reach=(ReachRule(site.network, "public"),) if public else ())
+    if target.real and topology.orchestrator is not None and not target.omni_endpoint:
+        return replace(target, omni_endpoint=topology.orchestrator.endpoint)
+    return target

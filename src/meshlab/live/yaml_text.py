@@ -12,7 +12,9 @@ from meshlab.model.spec.plain_yaml import WIDTH, written
 
 
 def dump(value: Any, *, like_go: bool = False) -> str:
-    """Write one document in block style, keys in the order given; `like_go`: sorted, indented by four, as Go does."""
+    """Serialize a document in block style, preserving key order. `like_go` sorts keys and indents by four, as
+    Go does.
+    """
     return _like_go(value) if like_go else written(value)
 
 
@@ -21,9 +23,9 @@ def _like_go(value: Any) -> str:
     from ruamel.yaml.representer import SafeRepresenter
 
     def text(writer: Any, value: str) -> Any:
-        """Within single quotes ruamel writes these as they are, and they are read as ends of lines."""
-        breaks = any(one in value for one in "\x85\u2028\u2029")
-        return writer.represent_scalar("tag:yaml.org,2002:str", value, style='"' if breaks else None)
+        """Double-quote Unicode line breaks, which ruamel would leave unescaped in single quotes."""
+        has_breaks = any(char in value for char in "\x85\u2028\u2029")
+        return writer.represent_scalar("tag:yaml.org,2002:str", value, style='"' if has_breaks else None)
 
     yaml: Any = YAML(typ="safe", pure=True)
     yaml.Representer = type("Representer", (SafeRepresenter,), {})
@@ -55,7 +57,7 @@ def load_all(text: str) -> list[Any]:
     from ruamel.yaml.constructor import DuplicateKeyError
     from ruamel.yaml.error import MarkedYAMLError, YAMLError
 
-    with suppress(InputError):  # its messages quote what is written
+    with suppress(InputError):  # its messages quote the content
         return [plain(document) for document in parse_yaml_documents(text, "")]
     yaml = YAML(typ="safe", pure=True)
     yaml.composer.warn_double_anchors = False  # the warning quotes both lines
@@ -63,9 +65,9 @@ def load_all(text: str) -> list[Any]:
         return list(yaml.load_all(text))
     except MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
-        where = f"line {mark.line + 1}, column {mark.column + 1}: " if mark else ""
-        twice = "duplicate key in a mapping" if isinstance(error, DuplicateKeyError) else None
-        raise ValueError(f"{where}{twice or error.problem or 'not YAML'}") from None
+        location = f"line {mark.line + 1}, column {mark.column + 1}: " if mark else ""
+        duplicate = "duplicate key in a mapping" if isinstance(error, DuplicateKeyError) else None
+        raise ValueError(f"{location}{duplicate or error.problem or 'not YAML'}") from None
     except YAMLError as error:
         raise ValueError(f"not YAML: {type(error).__name__}") from None
 

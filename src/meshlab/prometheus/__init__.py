@@ -1,1 +1,1 @@
-"""The Prometheus HTTP API, for capacity planning and incident collection."""
+"""A Prometheus HTTP API client for capacity planning and incident collection. Start with `client`."""

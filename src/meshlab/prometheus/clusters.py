@@ -90,13 +90,13 @@ def is_infrastructure(metric: str) -> bool:
 def mixed_clusters(series: Collection[Sampled]) -> MixedClusters | None:
     """Return the first cluster label with several values, if any.
 
-    Series without the label are another cluster if they run beside labelled series of the same metric. That is how
-    a Prometheus stores its own cluster next to those that it receives by remote write.
+    Unlabelled series count as another cluster if they overlap in time with labelled series of the same metric.
+    That is how a Prometheus stores its local cluster alongside those that it receives by remote write.
     """
-    labels = {label for one in series for label in one.labels if is_cluster_label(label)}
+    labels = {label for entry in series for label in entry.labels if is_cluster_label(label)}
     for label in sorted(labels, key=lambda name: (_CLUSTER_KEYS.index(label_key(name)), name)):
-        relevant = [one for one in series if not _names_storage_backend(one, label)]
-        values = {one.labels.get(label, "") for one in relevant}
+        relevant = [entry for entry in series if not _names_storage_backend(entry, label)]
+        values = {entry.labels.get(label, "") for entry in relevant}
         if "" in values and not _unlabelled_beside_labelled(relevant, label):
             values.remove("")
         if len(values) > 1:
@@ -112,9 +112,9 @@ def _names_storage_backend(series: Sampled, label: str) -> bool:
 def _unlabelled_beside_labelled(series: Iterable[Sampled], label: str) -> bool:
     labelled: dict[str, set[float]] = {}
     unlabelled: dict[str, set[float]] = {}
-    for one in series:
-        group = labelled if one.labels.get(label) else unlabelled
-        group.setdefault(one.metric, set()).update(one.times)
+    for entry in series:
+        group = labelled if entry.labels.get(label) else unlabelled
+        group.setdefault(entry.metric, set()).update(entry.times)
     for metric in labelled.keys() & unlabelled.keys():
         first = min(labelled[metric])
         last = max(labelled[metric])

@@ -29,8 +29,8 @@ class LabelMatcher(NamedTuple):
 
     def matches(self, value: str) -> bool:
         """Return whether a label value meets the condition. A missing label has the empty value."""
-        found = bool(re.fullmatch(self.value, value)) if "~" in self.operator else value == self.value
-        return found != self.operator.startswith("!")
+        matched = bool(re.fullmatch(self.value, value)) if "~" in self.operator else value == self.value
+        return matched != self.operator.startswith("!")
 
 
 Selector = tuple[LabelMatcher, ...]
@@ -61,14 +61,14 @@ def parse_selector(selector: str | Mapping[str, str] | None) -> Selector:
 
 
 def _first_matcher(text: str) -> tuple[LabelMatcher, str]:
-    found = _MATCHER.match(text)
-    if found is None:
+    match = _MATCHER.match(text)
+    if match is None:
         raise ValueError(text)
-    written = found["value"]
-    value = json.loads(written) if written.startswith('"') else written.strip("'")
-    if "~" in found["operator"]:
+    literal = match["value"]
+    value = json.loads(literal) if literal.startswith('"') else literal.strip("'")
+    if "~" in match["operator"]:
         re.compile(value)
-    return LabelMatcher(found["label"], found["operator"], value), text[found.end() :]
+    return LabelMatcher(match["label"], match["operator"], value), text[match.end() :]
 
 
 def selector_text(selector: Selector) -> str:
@@ -85,8 +85,8 @@ def restrict(query: str, selector: Selector) -> str:
     'a{cluster="prod"} / b{job="x",cluster="prod"}'
     """
 
-    def extended(braces: re.Match[str]) -> str:
+    def add_matchers(braces: re.Match[str]) -> str:
         matchers = ",".join(filter(None, (braces[1], selector_text(selector))))
         return f"{{{matchers}}}" if matchers else ""
 
-    return _BRACES.sub(extended, query)
+    return _BRACES.sub(add_matchers, query)

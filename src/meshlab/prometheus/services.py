@@ -27,8 +27,8 @@ class ServiceAddress(NamedTuple):
     @classmethod
     def parse(cls, text: str) -> ServiceAddress | None:
         """Parse ``namespace/[https:]service:port[/prefix]``; return None for any other text."""
-        found = _REFERENCE.fullmatch(text)
-        return cls(**found.groupdict("")) if found else None
+        match = _REFERENCE.fullmatch(text)
+        return cls(**match.groupdict("")) if match else None
 
     @property
     def resource_name(self) -> str:

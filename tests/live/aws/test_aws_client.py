@@ -1,4 +1,4 @@
-"""The AWS client through ordinary boto3 against the emulated cloud: no mock in between."""
+"""The AWS client, using unmocked boto3 against the AWS emulator."""
 
 from __future__ import annotations
 
@@ -163,9 +163,9 @@ def test_a_lost_reply_under_a_token_is_repeated_and_makes_one(lab: Lab) -> None:
     lab.cloud.faults.lose_reply("RunInstances")
     spec = compute.LaunchSpec(compute.talos_image(aws, "v1.13.9").id, "m6i.large", (group,))
     launch = {"spec": spec, "subnet": subnet.id, "private_ip": "10.20.1.11", "tags": TAGS}
-    made = compute.run_instance(aws, token="cp-1", **launch)
+    launched = compute.run_instance(aws, token="cp-1", **launch)
     by_token = lab.ec2.describe_instances(Filters=[{"Name": "client-token", "Values": ["cp-1"]}])
-    assert by_token["Reservations"][0]["Instances"][0]["InstanceId"] == made.id
+    assert by_token["Reservations"][0]["Instances"][0]["InstanceId"] == launched.id
     assert [len(lab.cloud.log.committed(o)) for o in ("CreateRouteTable", "RunInstances")] == [1, 1]
     assert kind_of(compute.run_instance, aws, token="cp-1", **{**launch, "private_ip": "10.20.1.12"}) is (
         ErrorKind.TOKEN_SPENT
@@ -192,21 +192,21 @@ def test_throttling_is_waited_out_and_at_last_told(lab: Lab) -> None:
 def test_read_lag_is_waited_out_for_what_was_just_made_only(make_lab: Callable[..., Lab]) -> None:
     clock = HandClock()
     lab = make_lab(AwsTimings(0, 0, 0, 0, (0.5, 0.5), 0, 0), clock=clock)
-    ours: Any = {"clock": clock.now, "sleep": clock.sleep}
-    aws = session(lab, **ours)
+    clock_options: Any = {"clock": clock.now, "sleep": clock.sleep}
+    aws = session(lab, **clock_options)
     vpc = network.create_vpc(aws, "10.20.0.0/16", TAGS)
     assert network.create_subnet(aws, vpc.id, "us-east-1a", "10.20.1.0/24", TAGS).vpc == vpc.id
     assert kind_of(network.delete_vpc, aws, "vpc-00000000000000000") is ErrorKind.NOT_FOUND
     assert len(lab.cloud.log.of("DeleteVpc")) == 1, "what never was is not waited for"
     fresh = network.create_vpc(aws, "10.30.0.0/16", TAGS)
-    stranger = session(lab, **ours)
-    assert kind_of(network.delete_vpc, stranger, fresh.id) is ErrorKind.NOT_FOUND
-    stranger.expect(fresh.id)
-    network.delete_vpc(stranger, fresh.id)
+    other_session = session(lab, **clock_options)
+    assert kind_of(network.delete_vpc, other_session, fresh.id) is ErrorKind.NOT_FOUND
+    other_session.expect(fresh.id)
+    network.delete_vpc(other_session, fresh.id)
 
 
 def test_just_after_the_clocks_zero_nothing_counts_as_just_made(lab: Lab) -> None:
-    """The monotonic clock of a machine that has just been switched on is below every wait for a lag."""
+    """Just after boot, the monotonic clock is smaller than the consistency window."""
     aws = session(lab, clock=HandClock(1.0).now)
     assert kind_of(network.delete_vpc, aws, "vpc-00000000000000000") is ErrorKind.NOT_FOUND
 
@@ -255,18 +255,23 @@ def test_terminating_instance_reports_the_reason(
 def test_what_does_not_run_on_demand_has_a_quota_of_its_own(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """moto leaves `InstanceLifecycle` out, which AWS says of each instance that is not on demand."""
+    """moto omits `InstanceLifecycle`, which AWS sets on instances that are not On-Demand."""
     aws = session(lab)
     net = lab.net()
     lab.launch(net)
     spot = lab.launch(net, PrivateIpAddress="10.20.1.12")
-    answered = aws.rows
+    original_rows = aws.rows
 
     def rows(service: str, call: str, key: str, **params: Any) -> list[dict[str, Any]]:
-        found = answered(service, call, key, **params)
-        for row in (row for one in found for row in one.get("Instances", ()) if row["InstanceId"] == spot):
+        results = original_rows(service, call, key, **params)
+        for row in (
+            row
+            for reservation in results
+            for row in reservation.get("Instances", ())
+            if row["InstanceId"] == spot
+        ):
             row["InstanceLifecycle"] = "spot"
-        return found
+        return results
 
     monkeypatch.setattr(aws, "rows", rows)
     assert compute.vcpus_in_use(aws, but=("meshlab/cluster", "ref")) == 2.0
@@ -308,8 +313,8 @@ def test_user_data_is_a_secret_and_never_in_an_error(lab: Lab) -> None:
         "tags": TAGS,
         "user_data": secret,
     }
-    made = compute.run_instance(aws, token="cp-1", **launch)
-    assert compute.user_data(aws, made.id).reveal() == b"canary-5f1"
+    launched = compute.run_instance(aws, token="cp-1", **launch)
+    assert compute.user_data(aws, launched.id).reveal() == b"canary-5f1"
     with pytest.raises(AwsError) as caught:
         template = {"LaunchTemplateName": "t", "LaunchTemplateData": {"UserData": {"canary-5f1": 1}}}
         aws.call("ec2", "create_launch_template", ClientToken="x", **template)
@@ -353,19 +358,19 @@ def test_nobody_at_the_endpoint_is_unreachable_not_unknown() -> None:
 
 
 def test_the_journal_hears_every_call_with_its_request_id(lab: Lab) -> None:
-    heard: list[Exchange] = []
-    aws = session(lab, on_call=heard.append)
+    calls: list[Exchange] = []
+    aws = session(lab, on_call=calls.append)
     vpc = network.create_vpc(aws, "10.20.0.0/16", TAGS)
     network.create_route_table(aws, vpc.id, TAGS, token="table")
     lab.cloud.faults.deny("DeleteVpc")
     assert kind_of(network.delete_vpc, aws, "vpc-0123456789abcdef0") is ErrorKind.DENIED
-    told = [(e.operation, e.token, e.code) for e in heard]
-    assert told == [
+    summary = [(e.operation, e.token, e.code) for e in calls]
+    assert summary == [
         ("ec2.create_vpc", None, "ok"),
         ("ec2.create_route_table", "table", "ok"),
         ("ec2.delete_vpc", None, "UnauthorizedOperation"),
     ]
-    assert [e.request_id for e in heard] == [entry.request_id for entry in lab.cloud.log]
+    assert [e.request_id for e in calls] == [entry.request_id for entry in lab.cloud.log]
 
 
 def test_the_talos_image_is_found_by_its_exact_name_or_not_at_all(lab: Lab) -> None:

@@ -1,4 +1,4 @@
-"""The AWS Pricing API through boto3, against a small server that answers in its form."""
+"""Live prices, fetched with boto3 from a fake AWS Pricing API."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ class Pricing(BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        wanted = {f["Field"]: f["Value"] for f in body["Filters"]}
-        type(self).asked.append({"operation": self.headers["X-Amz-Target"], **wanted})
-        name = wanted.get("instanceType") or wanted["volumeApiName"]
-        answer: dict[str, Any] = {"FormatVersion": "aws_v1", "PriceList": []}
+        filters = {f["Field"]: f["Value"] for f in body["Filters"]}
+        type(self).asked.append({"operation": self.headers["X-Amz-Target"], **filters})
+        name = filters.get("instanceType") or filters["volumeApiName"]
+        response: dict[str, Any] = {"FormatVersion": "aws_v1", "PriceList": []}
         if "NextToken" not in body and name in PRICES:
-            answer["PriceList"] = [self.product(PRICES[name]), self.product("0.0000000000")]
-            answer["NextToken"] = "more"
-        text = json.dumps(answer).encode()
+            response["PriceList"] = [self.product(PRICES[name]), self.product("0.0000000000")]
+            response["NextToken"] = "more"
+        text = json.dumps(response).encode()
         self.send_response(200)
         self.send_header("Content-Type", "application/x-amz-json-1.1")
         self.send_header("Content-Length", str(len(text)))
@@ -89,12 +89,14 @@ def test_each_kind_of_volume_is_asked_for_by_itself(session: AwsSession) -> None
 def test_a_bound_session_supplies_prices_below_the_users_own(
     session: AwsSession, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    own = boto3.Session("key", "secret", region_name="eu-west-1")
-    monkeypatch.setattr(own, "client", partial(own.client, endpoint_url=session.endpoint_url))
+    user_session = boto3.Session("key", "secret", region_name="eu-west-1")
+    monkeypatch.setattr(
+        user_session, "client", partial(user_session.client, endpoint_url=session.endpoint_url)
+    )
     cluster = (
         meshlab.reference()
         .update("master-1", instance_type="m99.mega", cores=4, memory="16GiB")
-        .bind(aws=own)
+        .bind(aws=user_session)
     )
     cluster.cost(live_prices=False, samples=100)
     assert not Pricing.asked

@@ -76,7 +76,7 @@ machines: [u4]
 
 
 class Remembering:
-    """An Omni of which only the audit log is asked."""
+    """A fake Omni client that serves only the audit log."""
 
     def __init__(self, *lines: str, refuses: str = "") -> None:
         self.lines = lines
@@ -93,14 +93,14 @@ def test_the_last_who_changed_something_is_known_where_the_log_may_be_read() -> 
         '{"event_type":"%s","resource_type":"ConfigPatches.omni.sidero.dev","resource_id":"a","event_ts":%d,'
         '"event_data":{"session":{%s}}}'
     )
-    told = Remembering(
+    client = Remembering(
         event % ("create", 1_800_000_000_000, '"email":"ann@example.com"'),
         event % ("update", 1_800_000_060_000, '"email":"bob@example.com"'),
         event % ("talos_access", 1_800_000_090_000, '"email":"eve@example.com"'),
         event.replace('"a"', '"b"') % ("destroy", 1_800_000_090_000, '"user_agent":"Omni-Internal-Agent"'),
     )
-    found = {id: str(author) for (_, id), author in authors(told).items()}  # type: ignore[arg-type]
-    assert found == {
+    descriptions = {id: str(author) for (_, id), author in authors(client).items()}  # type: ignore[arg-type]
+    assert descriptions == {
         "a": "bob@example.com changed it at 2027-01-15 08:01 UTC",
         "b": "Omni itself changed it at 2027-01-15 08:01 UTC",
     }

@@ -1,7 +1,8 @@
-"""A real Omni answers as the emulated one does. It gets a cluster of its own for the time of each test.
+"""Check that a real Omni behaves like the emulator. Each test uses a temporary cluster.
 
 ``MESHLAB_OMNI`` is its endpoint, ``OMNI_SERVICE_ACCOUNT_KEY`` the key of an Operator there. Machines are used, and
-wiped, only where ``MESHLAB_OMNI_MACHINES`` names them by UUID: three control planes and a worker, separated by commas.
+wiped, only where ``MESHLAB_OMNI_MACHINES`` names them by UUID: three control planes and a worker, separated by
+commas.
 """
 
 from __future__ import annotations
@@ -50,7 +51,7 @@ kind: Workers
 
 
 class Account:
-    """Our service account at the real Omni, and a name for a cluster that nobody else has."""
+    """A service account on the real Omni, and a unique cluster name."""
 
     def __init__(self) -> None:
         self.who = ServiceAccount.from_environment_value(os.environ["OMNI_SERVICE_ACCOUNT_KEY"])
@@ -58,33 +59,32 @@ class Account:
         self.cluster = f"meshlab-{uuid4().hex[:8]}"
 
     def versions(self) -> tuple[str, str]:
-        """Gives the newest Talos that it offers without a warning, and the newest Kubernetes for it."""
+        """Return the newest stable Talos version on offer, and its newest compatible Kubernetes version."""
 
         def order(version: str) -> list[int]:
             return [int(part) for part in version.split(".")]
 
         offered = {
-            one.id: list(one.spec.compatible_kubernetes_versions)
-            for one in self.client.resources(types.TALOS_VERSION)
-            if not one.spec.deprecated and "-" not in one.id and one.spec.compatible_kubernetes_versions
+            item.id: list(item.spec.compatible_kubernetes_versions)
+            for item in self.client.resources(types.TALOS_VERSION)
+            if not item.spec.deprecated and "-" not in item.id and item.spec.compatible_kubernetes_versions
         }
         talos = max(offered, key=order)
-        kubernetes = max((one for one in offered[talos] if "-" not in one), key=order)
+        kubernetes = max((item for item in offered[talos] if "-" not in item), key=order)
         return f"v{talos}", f"v{kubernetes}"
 
 
 def patiently(still: Callable[[], list[str]]) -> None:
-    """Waits until nothing is left of what was given up."""
     until(lambda: not still(), "Omni to clean up", MACHINES_TAKE_S, pause_s=1.0)
 
 
 @pytest.fixture
 def account() -> Iterator[Account]:
-    here = Account()
-    yield here
-    if clusters.of_cluster(here.client, here.cluster):
-        clusters.delete(here.client, here.cluster, patiently)
-    here.client.close()
+    omni = Account()
+    yield omni
+    if clusters.of_cluster(omni.client, omni.cluster):
+        clusters.delete(omni.client, omni.cluster, patiently)
+    omni.client.close()
 
 
 def test_a_cluster_without_machines_is_made_compared_and_given_up(account: Account) -> None:
@@ -96,10 +96,14 @@ def test_a_cluster_without_machines_is_made_compared_and_given_up(account: Accou
     with pytest.raises(OmniError) as refused:
         clusters.sync(client, clusters.changes(client, text.replace(kubernetes, "v1.20.0")), patiently)
     assert refused.value.code == "INVALID_ARGUMENT"
-    said = Talosconfig.from_yaml(client.talosconfig(account.cluster))
-    assert said.through_omni and said.cluster == account.cluster and said.identity == account.who.identity
-    made = client.kubeconfig(account.cluster, "meshlab", ["system:masters"], timedelta(days=1))
-    assert Kubeconfig.read(made).token_ends is not None
+    talosconfig = Talosconfig.from_yaml(client.talosconfig(account.cluster))
+    assert (
+        talosconfig.through_omni
+        and talosconfig.cluster == account.cluster
+        and talosconfig.identity == account.who.identity
+    )
+    kubeconfig = client.kubeconfig(account.cluster, "meshlab", ["system:masters"], timedelta(days=1))
+    assert Kubeconfig.read(kubeconfig).token_ends is not None
     clusters.delete(client, account.cluster, patiently)
     assert clusters.of_cluster(client, account.cluster) == []
 
@@ -112,8 +116,8 @@ def test_a_join_token_is_made_written_out_and_revoked(account: Account) -> None:
         assert f"jointoken={token.reveal_text()}" in client.join_arguments(token).reveal_text()
     finally:
         client.revoke_join_token(token)
-    mine = [one.spec for one in client.resources(types.JOIN_TOKEN) if one.spec.name == account.cluster]
-    assert all(one.revoked for one in mine)
+    tokens = [item.spec for item in client.resources(types.JOIN_TOKEN) if item.spec.name == account.cluster]
+    assert all(item.revoked for item in tokens)
 
 
 @pytest.mark.skipif(not MACHINES, reason=needs.lacking("a real Omni", "and machines that it may wipe"))

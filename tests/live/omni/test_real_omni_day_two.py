@@ -1,11 +1,11 @@
-"""Day two on a real Omni, by the product's own plans: upgraded, shrunk, a master replaced, given up.
+"""Day-two plans on a real Omni: upgrade, scale down, replace a control-plane node, and destroy.
 
-Needs what `test_real_omni.py` needs, and machines of siderolabs/talemu are enough. These run no pods, no KubeSpan and
-no etcd of their own, so the steps that ask for these are left out here; they are played on the stand-in
-(`tests/provision/e2e/test_through_omni.py`). One cluster goes through all tests, in their order.
+The requirements are those of `test_real_omni.py`, and siderolabs/talemu machines suffice. They run no pods,
+KubeSpan or etcd, so steps that need those are skipped here and covered by
+`tests/provision/e2e/test_through_omni.py`. The tests share one cluster and run in order.
 
-Where ``MESHLAB_OMNI_POWER_OFF`` is a command that takes the power from a machine (its UUID is the last argument), the
-master that is replaced is a dead one.
+If ``MESHLAB_OMNI_POWER_OFF`` is set to a command that powers off a machine (UUID as the last argument), the
+node is powered off before it is replaced.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ pytestmark = [
 ]
 
 NOT_SIMULATED = ("talos/mesh", "talos/etcd-voters", "talos/etcd-without-master-3", "verify/claims")
-"""Steps that wait for tunnels, for a leader of etcd, for pods."""
+"""Steps that wait for KubeSpan tunnels, an etcd leader or pods."""
 SPEC = """
 meshlab: v1
 name: {name}
@@ -78,13 +78,7 @@ def numbers(version: str) -> list[int]:
 
 @dataclass
 class Site:
-    """Machines that a real Omni has for us, and the cluster that is made of them.
-
-    Parameters
-    ----------
-    uses
-        By the name in the spec, the id of the machine.
-    """
+    """A test cluster on a real Omni. `machine_ids` maps names in the spec to Omni IDs."""
 
     folder: Path
     client: OmniClient
@@ -95,7 +89,7 @@ class Site:
     kubernetes: tuple[str, str]
 
     def spec(self, *, talos: int = 0, kubernetes: int = 0) -> Topology:
-        """Gives the spec with the older (0) or newer (1) versions; a simulated machine has a new address at times."""
+        """Build the spec with the older (0) or newer (1) versions. Addresses are reread because they can change."""
         machines = []
         for name, id in self.uses.items():
             status = self.client.get(types.MACHINE_STATUS, id).spec
@@ -111,33 +105,35 @@ class Site:
         return load(path)
 
     def run(self, plan: Plan, topology: Topology, *, override: bool = False) -> Attached:
-        """Carries a plan out, without the steps for which a simulated machine has no answer.
+        """Run a plan without the steps that talemu cannot complete.
 
-        The guard is overridden where a master's data go: it asks etcd, and a simulated one does not say that it serves.
+        Wiping a control-plane node needs `override`, because the guard cannot confirm that talemu's etcd is healthy.
         """
         steps: list[Step] = []
         before: dict[str, tuple[str, ...]] = {}
         for step in plan:
-            needs = tuple(dict.fromkeys(one for need in step.needs for one in before.get(need, (need,))))
+            needs = tuple(dict.fromkeys(item for need in step.needs for item in before.get(need, (need,))))
             if step.id in NOT_SIMULATED:
-                before[step.id] = needs  # who waits for it waits for what it waited for
+                before[step.id] = needs  # dependents inherit the skipped step's dependencies
             else:
-                reads = tuple(one for one in step.reads if one not in before)
+                reads = tuple(item for item in step.reads if item not in before)
                 steps.append(replace(step, needs=needs, reads=reads))
         plan = replace(plan, steps=tuple(steps))
         with Journal(Workspace.of(self.target, plan.cluster).journal) as journal:
             approval = approve(plan, phrase(plan), journal)
-            word = phrase(plan, "override")
-            against = approve(plan, word, journal, purpose="override") if override else None
-        run = start_or_attach(plan, topology, self.target, approval, override=against)
+            override_phrase = phrase(plan, "override")
+            override_approval = (
+                approve(plan, override_phrase, journal, purpose="override") if override else None
+            )
+        run = start_or_attach(plan, topology, self.target, approval, override=override_approval)
         assert run.wait() is Outcome.DONE, run.text
         return run
 
     def versions(self, topology: Topology) -> tuple[set[str], set[str]]:
-        """Gives the Talos and the Kubernetes that run there."""
+        """Return the running Talos and Kubernetes versions."""
         with opened(self.target, self.name) as context:
-            found = running(context, topology)
-        return set(found.talos.values()), set(found.kubernetes.values())
+            report = running(context, topology)
+        return set(report.talos.values()), set(report.kubernetes.values())
 
 
 @pytest.fixture(scope="module")
@@ -149,32 +145,32 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     )
     with OmniClient(ENDPOINT, account) as client:
         offered = {
-            one.id: {version for version in one.spec.compatible_kubernetes_versions if "-" not in version}
-            for one in client.resources(types.TALOS_VERSION)
-            if not one.spec.deprecated and "-" not in one.id
+            item.id: {version for version in item.spec.compatible_kubernetes_versions if "-" not in version}
+            for item in client.resources(types.TALOS_VERSION)
+            if not item.spec.deprecated and "-" not in item.id
         }
         talos = sorted(offered, key=numbers)[-2:]
         both = sorted(offered[talos[0]] & offered[talos[1]], key=numbers)
         uses = dict(zip(["master-1", "master-2", "master-3", "worker-1"], MACHINES, strict=True))
         name = f"meshlab-{uuid4().hex[:8]}"
-        here = Site(folder, client, target, name, uses, (talos[0], talos[1]), (both[-2], both[-1]))
-        yield here
+        omni_site = Site(folder, client, target, name, uses, (talos[0], talos[1]), (both[-2], both[-1]))
+        yield omni_site
         if client.find(types.CLUSTER, name):
-            topology = here.spec(talos=1, kubernetes=1)
-            here.run(destroy(topology, target, fresh=True), topology, override=True)
+            topology = omni_site.spec(talos=1, kubernetes=1)
+            omni_site.run(destroy(topology, target, fresh=True), topology, override=True)
 
 
 def test_a_cluster_comes_up_by_the_plan_and_differs_in_nothing_that_omni_has(site: Site) -> None:
     site.run(plan_bringup(site.spec(), site.target), site.spec())
     topology = site.spec()
-    found = drift(topology, site.target)
-    assert {one.step for one in found.differences} <= set(NOT_SIMULATED) and not found.unseen
+    report = drift(topology, site.target)
+    assert {item.step for item in report.differences} <= set(NOT_SIMULATED) and not report.unseen
     site.target.save(site.folder / "target.json")
-    told = CliRunner().invoke(
+    result = CliRunner().invoke(
         app, ["status", topology.origin, "--target", str(site.folder / "target.json"), "--json"]
     )
-    machines = json.loads(told.output)["machines"]
-    assert {name: one["talos"] for name, one in machines.items()} == dict.fromkeys(site.uses, "up")
+    machines = json.loads(result.output)["machines"]
+    assert {name: item["talos"] for name, item in machines.items()} == dict.fromkeys(site.uses, "up")
 
 
 def test_omni_upgrades_talos_machine_after_machine_where_no_pod_has_to_move(site: Site) -> None:
@@ -199,21 +195,21 @@ def test_a_worker_leaves_and_its_machine_takes_the_place_of_a_master(
     free = site.uses.pop("worker-1")
     assert site.client.get(types.MACHINE_STATUS, free).spec.cluster == ""
 
-    # Of etcd's members a simulated machine tells the names only: that all are in it is said here.
+    # talemu reports only the names of etcd members, so supply their addresses.
     monkeypatch.setattr(retire, "_members", lambda now: [m.address for m in now.topology.control_plane])
     topology = site.spec(talos=1, kubernetes=1)
-    left = site.uses["master-3"]
+    removed = site.uses["master-3"]
     if POWER_OFF:
-        subprocess.run([*POWER_OFF, left], check=True)
+        subprocess.run([*POWER_OFF, removed], check=True)
     lost = ["master-3"] if POWER_OFF else []
     plan = retire.plan_retirement(topology, site.target, ["master-3"], lost)
     site.run(plan, topology, override=not lost)
-    assert site.client.find(types.CLUSTER_MACHINE_STATUS, left) is None
+    assert site.client.find(types.CLUSTER_MACHINE_STATUS, removed) is None
 
     site.uses["master-3"] = free
     site.run(plan_bringup(site.spec(talos=1, kubernetes=1), site.target), site.spec(talos=1, kubernetes=1))
-    found = drift(site.spec(talos=1, kubernetes=1), site.target)
-    assert {one.step for one in found.differences} <= set(NOT_SIMULATED) and not found.unseen
+    report = drift(site.spec(talos=1, kubernetes=1), site.target)
+    assert {item.step for item in report.differences} <= set(NOT_SIMULATED) and not report.unseen
 
 
 def test_a_destroy_leaves_its_machines_free_and_nothing_else(site: Site) -> None:
@@ -221,5 +217,5 @@ def test_a_destroy_leaves_its_machines_free_and_nothing_else(site: Site) -> None
     site.run(destroy(topology, site.target), topology, override=True)
     assert clusters.of_cluster(site.client, site.name) == []
     machines = [site.client.get(types.MACHINE_STATUS, id).spec for id in site.uses.values()]
-    assert [one.cluster for one in machines] == [""] * len(site.uses)
+    assert [item.cluster for item in machines] == [""] * len(site.uses)
     assert destroy(topology, site.target).empty

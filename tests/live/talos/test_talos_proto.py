@@ -26,7 +26,7 @@ def test_apply_configuration_has_the_wire_form_of_talos() -> None:
     from meshlab.live._generated import machine_pb2
 
     request = machine_pb2.ApplyConfigurationRequest(data=b"x", mode="STAGED", dry_run=True)
-    # data=1 bytes, mode=4 varint (3: STAGED), dry_run=5 varint - facts §1.3
+    # data=1 bytes, mode=4 varint (3: STAGED), dry_run=5 varint
     assert request.SerializeToString() == b"\x0a\x01x\x20\x03\x28\x01"
 
 

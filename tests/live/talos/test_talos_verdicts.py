@@ -1,6 +1,6 @@
-"""No configuration that Talos refuses passes here: its own verdicts, recorded in tests/data/talos-verdicts.yaml.
+"""The validator rejects every config that Talos rejects, as recorded in tests/data/talos-verdicts.yaml.
 
-Where there is a ``talosctl`` it judges the record, and every configuration that bring-up sends.
+If ``talosctl`` is installed, it checks the recorded results and every config that bring-up generates.
 """
 
 from __future__ import annotations
@@ -34,22 +34,22 @@ from support.needs import required, skip
 
 VERDICTS = yaml_text.load((Path(__file__).parents[2] / "data/talos-verdicts.yaml").read_text())
 REFUSED = {kind: [case for case in cases if not case["taken"]] for kind, cases in VERDICTS.items()}
-"""We may refuse more than Talos does, so what it takes proves nothing."""
+"""The validator may be stricter than Talos, so it need not accept every case that Talos does."""
 SOUND = [
     case for case in VERDICTS["configurations"] if case["what"] == "plain" or case["what"].endswith(" ok")
 ]
-"""But for the unchanged configurations, and for a sound twin of each kind of fault."""
+"""Cases that must pass: the unmodified configs and a valid counterpart of each kind of error."""
 
 
 def without_nothing(value: Any) -> Any:
-    """A mapping without the keys that a change takes away."""
+    """Recursively remove the keys that a case sets to None."""
     if not isinstance(value, dict):
         return value
-    return {key: without_nothing(below) for key, below in value.items() if below is not None}
+    return {key: without_nothing(child) for key, child in value.items() if child is not None}
 
 
 def configuration(case: dict[str, Any], talos: str = TALOS_VERSION) -> str:
-    """What a machine would get, with the change of a case."""
+    """Generate a machine config with the case's modification."""
     node = NodeSettings(case["role"], hostname="m", install_disk="/dev/sda")
     main, *others = documents(
         shared_bundle(),
@@ -90,7 +90,7 @@ def test_a_selector_that_talos_refuses_is_refused_here(case: dict[str, Any]) -> 
 
 
 def test_what_people_write_is_taken() -> None:
-    """Being stricter has a limit: these are the selectors of Talos' own documentation, and what we write."""
+    """These selectors come from the Talos documentation and from meshlab's defaults."""
     for match in (
         'disk.transport == "nvme" && !system_disk',
         "disk.size > 120u * GB && disk.size < 1u * TB",
@@ -111,18 +111,18 @@ def test_the_verdicts_that_we_keep_are_those_of_talosctl(tmp_path: Path) -> None
     required("talosctl")
     minor = "{}.{}".format(*minor_of_talosctl())
     cases = {called(case): case for case in (*VERDICTS["configurations"], *VERDICTS.get(minor, ()))}
-    other = []
+    mismatches = []
     file = tmp_path / "config.yaml"
     for name, case in cases.items():
         file.write_text(configuration(case, f"v{minor}.9"))
-        done = talosctl("validate", "--config", str(file), "--mode", "metal")
-        if (done.returncode == 0) != case["taken"]:
-            other.append(f"{name}: {done.stdout}{done.stderr}")
-    assert other == []
+        result = talosctl("validate", "--config", str(file), "--mode", "metal")
+        if (result.returncode == 0) != case["taken"]:
+            mismatches.append(f"{name}: {result.stdout}{result.stderr}")
+    assert mismatches == []
 
 
 def with_every_setting(cluster: Topology) -> Topology:
-    """The cluster with all that a spec can say of machine configurations, and that the reference leaves as it is."""
+    """Set every machine config option that the reference cluster leaves at its default."""
     assert cluster.overlay is not None
     etcd = next(group for group in cluster.raft_groups if group.engine == "etcd")
     for changed in (
@@ -146,7 +146,7 @@ def with_every_setting(cluster: Topology) -> Topology:
 
 
 def sent(cluster: Topology, talos: str, folder: Path) -> Iterator[tuple[str, str]]:
-    """Each machine of a cluster, with the configuration that its plan sends to it."""
+    """Yield the step ID and config for each machine in the bring-up plan."""
     cluster = replace(cluster, versions=replace(cluster.versions, talos=talos, kubernetes=OF_EVERY_MINOR))
     target = Target("here", folder, registry_auth_file=auth_file(folder, "registry.example:5000", "a: b"))
     context: Any = SimpleNamespace(target=target, connections=SimpleNamespace(talos_secrets=shared_bundle()))
@@ -162,9 +162,9 @@ def test_talosctl_has_no_word_against_what_bring_up_sends(
     tmp_path: Path, number: tuple[int, int], plain: bool
 ) -> None:
     required("talosctl")
-    own = minor_of_talosctl()
-    if own < number:
-        skip("talosctl", "this one knows no Talos after v{}.{}.x".format(*own))
+    installed = minor_of_talosctl()
+    if installed < number:
+        skip("talosctl", "this one knows no Talos after v{}.{}.x".format(*installed))
     cluster = reference() if plain else with_every_setting(reference())
     configurations = dict(sent(cluster, f"v{number[0]}.{number[1]}.9", tmp_path))
     assert len(configurations) == 6
@@ -172,5 +172,5 @@ def test_talosctl_has_no_word_against_what_bring_up_sends(
         file = tmp_path / "config.yaml"
         file.write_text(text)
         for mode in ("metal", "cloud"):
-            done = talosctl("validate", "--config", str(file), "--mode", mode, "--strict")
-            assert done.returncode == 0, f"{name}, {mode}: {done.stderr}"
+            result = talosctl("validate", "--config", str(file), "--mode", mode, "--strict")
+            assert result.returncode == 0, f"{name}, {mode}: {result.stderr}"

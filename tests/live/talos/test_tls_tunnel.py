@@ -1,4 +1,4 @@
-"""The tunnel to a Talos machine leaves no socket behind, at whatever moment it is closed."""
+"""The Talos TLS tunnel: socket cleanup, stall detection and fingerprint pinning."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from support.needs import lacking
 
 T = TypeVar("T")
 MOMENTS = range(6)
-"""Turns of the tunnels' event loop between a connection's arrival and the end; asyncio takes three to know of it."""
+"""Event loop iterations between connecting and closing. asyncio needs three to register a connection."""
 
 
 def tunnel(port: int = 1) -> TlsTunnel:
@@ -38,14 +38,14 @@ def tunnel(port: int = 1) -> TlsTunnel:
 
 
 def caller(of: TlsTunnel) -> socket.socket:
-    made = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-    made.settimeout(20.0)
-    made.connect(of.target.removeprefix("unix:"))
-    return made
+    client = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    client.settimeout(20.0)
+    client.connect(of.target.removeprefix("unix:"))
+    return client
 
 
 def own_tls() -> tuple[ssl.SSLContext, str]:
-    """Gives what a machine in maintenance mode listens with, and the fingerprint of its certificate."""
+    """Return a maintenance-mode server context and its certificate fingerprint."""
     pair = pki.self_signed("maintenance-service.talos.dev", addresses=["127.0.0.1"])
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.set_alpn_protocols(["h2"])
@@ -54,18 +54,18 @@ def own_tls() -> tuple[ssl.SSLContext, str]:
 
 
 async def called_and_closed(of: TlsTunnel, turns: int) -> socket.socket:
-    """In the tunnels' own loop: a caller comes, some turns later the tunnel is closed."""
-    made = caller(of)
+    """Connect a client and close the tunnel `turns` iterations later. Runs in the tunnel's loop."""
+    client = caller(of)
     for _ in range(turns):
         await asyncio.sleep(0)
     of.close()
-    for _ in range(20):  # the end is asked for from another thread: it comes at the next turn
+    for _ in range(20):  # let the scheduled close run
         await asyncio.sleep(0)
-    return made
+    return client
 
 
 def hung_up(made: socket.socket) -> bool:
-    """Whether the other end of a connection is closed, with or without a word of goodbye."""
+    """Return whether the peer has closed or reset the connection."""
     with made:
         try:
             return made.recv(1) == b""
@@ -78,7 +78,7 @@ def in_the_loop(work: Coroutine[Any, Any, T]) -> T:
 
 
 def caught_up() -> None:
-    """Waits until the tunnels' loop has done what it was asked before: it keeps the order."""
+    """Wait until the loop has run all callbacks scheduled so far."""
     done = threading.Event()
     tls_tunnel._Loop.get().call_soon_threadsafe(done.set)
     assert done.wait(PATIENCE_S)
@@ -86,79 +86,84 @@ def caught_up() -> None:
 
 @pytest.mark.parametrize("turns", MOMENTS)
 def test_a_closed_tunnel_leaves_no_socket_to_the_garbage_collector(turns: int) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as silent:
-        one = tunnel(silent.getsockname()[1])
-        made = in_the_loop(called_and_closed(one, turns))
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        proxy = tunnel(listener.getsockname()[1])
+        client = in_the_loop(called_and_closed(proxy, turns))
         with warnings.catch_warnings(record=True) as left:
             warnings.simplefilter("always")
             gc.collect()
         assert [str(warning.message) for warning in left if "unclosed" in str(warning.message)] == []
-        assert hung_up(made), "the other end is held open"
+        assert hung_up(client), "the other end is held open"
 
 
 def test_a_caller_of_a_machine_that_is_not_there_is_hung_up_on_with_the_reason() -> None:
-    one = tunnel()
-    with caller(one) as made:
-        assert made.recv(1) == b""
-    assert one.problem.startswith("cannot connect to 127.0.0.1:1: ")
-    one.close()
+    proxy = tunnel()
+    with caller(proxy) as client:
+        assert client.recv(1) == b""
+    assert proxy.problem.startswith("cannot connect to 127.0.0.1:1: ")
+    proxy.close()
 
 
 def test_a_machine_is_silent_until_it_answers_and_not_until_it_is_dialled_again() -> None:
-    """gRPC dials anew by itself: who asked in that moment was told that a machine without power had refused."""
-    with socket.create_server(("127.0.0.1", 0)) as deaf:
-        one = TlsTunnel("127.0.0.1", deaf.getsockname()[1], tls_context(None), None, connect_timeout_s=0.2)
-        with caller(one), deaf.accept()[0]:
-            until(lambda: one.silent, "the end of its patience")
-        with caller(one), deaf.accept()[0]:
-            assert one.silent and "no answer" in one.problem
-        one.close()
+    """gRPC reconnects automatically, which must not make a timeout look like a refusal."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        proxy = TlsTunnel(
+            "127.0.0.1", listener.getsockname()[1], tls_context(None), None, connect_timeout_s=0.2
+        )
+        with caller(proxy), listener.accept()[0]:
+            until(lambda: proxy.silent, "the end of its patience")
+        with caller(proxy), listener.accept()[0]:
+            assert proxy.silent and "no answer" in proxy.problem
+        proxy.close()
 
 
 def test_a_dropped_tunnel_ends_its_connections_and_takes_new_ones() -> None:
-    with socket.create_server(("127.0.0.1", 0)) as silent:
-        one = tunnel(silent.getsockname()[1])
-        first = caller(one)
-        held, _ = silent.accept()  # its TLS hello is never answered
-        one.drop_if_silent(time.monotonic())
-        with first, held:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        proxy = tunnel(listener.getsockname()[1])
+        first = caller(proxy)
+        accepted, _ = listener.accept()  # its TLS hello is never answered
+        proxy.drop_if_silent(time.monotonic())
+        with first, accepted:
             assert first.recv(1) == b""
-        assert one.silent
-        second = caller(one)
-        again, _ = silent.accept()
-        one.close()
+        assert proxy.silent
+        second = caller(proxy)
+        again, _ = listener.accept()
+        proxy.close()
         with second, again:
             assert second.recv(1) == b""
 
 
 def test_a_machine_that_was_heard_meanwhile_keeps_its_connection() -> None:
-    """One late answer of a busy machine ended all calls to it, and each of them then asked for a handshake."""
-    with socket.create_server(("127.0.0.1", 0)) as door:
-        one = tunnel(door.getsockname()[1])
-        with caller(one) as made, own_tls()[0].wrap_socket(door.accept()[0], server_side=True) as machine:
+    """One slow response must not abort the other calls and force new handshakes."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        proxy = tunnel(listener.getsockname()[1])
+        with (
+            caller(proxy) as client,
+            own_tls()[0].wrap_socket(listener.accept()[0], server_side=True) as machine,
+        ):
             for word in (b"first", b"second", b"third"):
-                asked = time.monotonic()
+                sent_at = time.monotonic()
                 machine.sendall(word)
-                assert made.recv(100) == word
-                one.drop_if_silent(asked)
+                assert client.recv(100) == word
+                proxy.drop_if_silent(sent_at)
                 caught_up()
-                assert not one.silent
-            one.drop_if_silent(time.monotonic() + 1.0)
-            assert made.recv(1) == b"" and one.silent
-        one.close()
+                assert not proxy.silent
+            proxy.drop_if_silent(time.monotonic() + 1.0)
+            assert client.recv(1) == b"" and proxy.silent
+        proxy.close()
 
 
 def test_what_listens_needs_no_turn_of_the_loop_to_be_dialled() -> None:
-    """gRPC may dial at once; a loop that is busy is waited for by the kernel, not by a time-out of ours."""
-    ours: list[socket.socket] = []
+    """gRPC may connect immediately, so the kernel must queue the connection."""
+    clients: list[socket.socket] = []
 
     async def busy() -> None:
-        one = tunnel()  # made in the loop's own thread: nothing here may wait for that loop
-        ours.append(caller(one))
-        one.close()
+        proxy = tunnel()  # runs in the loop's thread, so waiting for the loop would deadlock
+        clients.append(caller(proxy))
+        proxy.close()
 
     in_the_loop(busy())
-    assert hung_up(ours[0])
+    assert hung_up(clients[0])
 
 
 def test_no_proof_is_asked_of_a_machine_in_maintenance_mode() -> None:
@@ -167,48 +172,52 @@ def test_no_proof_is_asked_of_a_machine_in_maintenance_mode() -> None:
 
 @pytest.fixture
 def stranger(tmp_path: Path) -> Iterator[tuple[int, str, list[bytes]]]:
-    """Somebody who listens with a certificate of his own: his port, his fingerprint, and what he was told."""
-    context, his = own_tls()
-    told: list[bytes] = []
+    """The port, fingerprint and received data of a server with a self-signed certificate."""
+    context, server_fingerprint = own_tls()
+    received: list[bytes] = []
 
     def listen(door: socket.socket) -> None:
         with contextlib.suppress(OSError):
             while True:
                 caller, _ = door.accept()
-                said = b""
-                with contextlib.suppress(OSError), context.wrap_socket(caller, server_side=True) as heard:
-                    said = heard.recv(100)
-                told.append(said)
+                data = b""
+                with (
+                    contextlib.suppress(OSError),
+                    context.wrap_socket(caller, server_side=True) as connection,
+                ):
+                    data = connection.recv(100)
+                received.append(data)
 
-    with socket.create_server(("127.0.0.1", 0)) as door:
-        ear = threading.Thread(target=listen, args=(door,))
-        ear.start()
-        yield door.getsockname()[1], his, told
-        door.shutdown(socket.SHUT_RDWR)
-        ear.join(PATIENCE_S)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        thread = threading.Thread(target=listen, args=(listener,))
+        thread.start()
+        yield listener.getsockname()[1], server_fingerprint, received
+        listener.shutdown(socket.SHUT_RDWR)
+        thread.join(PATIENCE_S)
 
 
 def test_who_shows_another_certificate_is_told_nothing(stranger: tuple[int, str, list[bytes]]) -> None:
-    port, his, told = stranger
-    for meant, heard in (("A" * 43 + "=", b""), (his, b"every key")):
-        one = TlsTunnel("127.0.0.1", port, tls_context(None), None, fingerprint=meant)
-        with caller(one) as made:
-            with contextlib.suppress(OSError):  # who is not meant may be hung up on before this
-                made.sendall(b"every key")
-            until(lambda n=heard: told and told[-1] == n, "he was told what he may know")  # type: ignore[misc]
-        assert one.refused == (meant != his)
-        assert (f"fingerprint is {his}, not {meant}" in one.problem) == one.refused
-        one.close()
+    port, server_fingerprint, received = stranger
+    for pinned, expected in (("A" * 43 + "=", b""), (server_fingerprint, b"every key")):
+        proxy = TlsTunnel("127.0.0.1", port, tls_context(None), None, fingerprint=pinned)
+        with caller(proxy) as client:
+            with contextlib.suppress(OSError):  # on a mismatch, the tunnel may already have closed
+                client.sendall(b"every key")
+            until(lambda n=expected: received and received[-1] == n, "he was told what he may know")  # type: ignore[misc]
+        assert proxy.refused == (pinned != server_fingerprint)
+        assert (f"fingerprint is {server_fingerprint}, not {pinned}" in proxy.problem) == proxy.refused
+        proxy.close()
 
 
 def test_the_last_fingerprint_on_the_console_counts() -> None:
-    said = "[    9.86] [talos] server certificate issued {}\n".format
+    log_line = "[    9.86] [talos] server certificate issued {}\n".format
     fields = '{{"component": "controller-runtime", "fingerprint": "{}"}}'.format
     first = "B" * 43 + "="
     second = "C" * 43 + "="
     assert on_console("[    4.60] [talos] this machine is reachable at:\n") == ""
     assert (
-        on_console(said(fields(first)) + "[   12.01] Linux version 6.12\n" + said(fields(second))) == second
+        on_console(log_line(fields(first)) + "[   12.01] Linux version 6.12\n" + log_line(fields(second)))
+        == second
     )
 
 
@@ -228,7 +237,7 @@ def test_a_fingerprint_is_what_openssl_makes_of_the_certificate(tmp_path: Path) 
 def test_a_connection_of_tls_that_was_closed_twice_can_be_aborted() -> None:
     """aiohttp closes twice as it shuts down; Python 3.11.2 then raises AttributeError in `abort`."""
 
-    async def story() -> None:
+    async def close_twice_and_abort() -> None:
         loop = asyncio.get_running_loop()
         context = ssl.create_default_context()
         protocol = sslproto.SSLProtocol(loop, asyncio.Protocol(), context, None, server_hostname="localhost")
@@ -237,4 +246,4 @@ def test_a_connection_of_tls_that_was_closed_twice_can_be_aborted() -> None:
         transport.close()
         abort(transport)
 
-    asyncio.run(story())
+    asyncio.run(close_twice_and_abort())

@@ -23,11 +23,11 @@ def servers(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
 
 @pytest.fixture(scope="module")
 def keys(servers: VaultSite, tmp_path_factory: pytest.TempPathFactory) -> InitKeys:
-    kept = tmp_path_factory.mktemp("kept") / "reply"
-    found = servers.found(lambda reply: kept.write_bytes(reply.reveal()) and None)
-    # What was kept before it was read is enough to go on with.
-    assert InitKeys.parse(Secret(kept.read_bytes())).root_token == found.root_token
-    return found
+    reply_file = tmp_path_factory.mktemp("kept") / "reply"
+    init_keys = servers.found(lambda reply: reply_file.write_bytes(reply.reveal()) and None)
+    # The stored raw response must be enough to recover the keys.
+    assert InitKeys.parse(Secret(reply_file.read_bytes())).root_token == init_keys.root_token
+    return init_keys
 
 
 def test_three_servers_become_three_voters(servers: VaultSite, keys: InitKeys) -> None:
@@ -45,10 +45,10 @@ def test_one_is_active_and_two_stand_by(servers: VaultSite, keys: InitKeys) -> N
 
 
 def test_a_second_init_is_refused_and_keeps_nothing(servers: VaultSite, keys: InitKeys) -> None:
-    kept: list[object] = []
+    stored: list[object] = []
     with servers.client(0) as client, pytest.raises(VaultError, match="already initialized"):
-        client.initialize(kept.append)
-    assert kept == []
+        client.initialize(stored.append)
+    assert stored == []
 
 
 def test_what_bring_up_configures_is_there_afterwards(servers: VaultSite, keys: InitKeys) -> None:
@@ -70,7 +70,7 @@ def test_what_bring_up_configures_is_there_afterwards(servers: VaultSite, keys: 
 
 
 def test_an_answer_that_lists_nothing_is_not_taken_for_a_list_of_its_envelope() -> None:
-    """A Vault without any audit device was said to have eight: `auth`, `data`, `lease_id` and so on."""
+    """Otherwise envelope keys such as `lease_id` would be listed as audit devices."""
     assert data_of({"request_id": "1", "lease_id": "", "data": {}, "auth": None}) == {}
     assert data_of({"type": "shamir"}) == {"type": "shamir"}
 
@@ -99,7 +99,7 @@ def test_an_authority_that_is_not_ours_is_refused(servers: VaultSite, keys: Init
 
 
 def test_when_the_active_one_is_killed_another_takes_over(servers: VaultSite, keys: InitKeys) -> None:
-    """Last: it takes a server away."""
+    """This test must run last, because it kills a shared server."""
     leading: list[int] = []
     until(lambda: bool(leading.extend(n for n in range(3) if servers.client(n).health().active) or leading))
     active = leading[0]

@@ -1,4 +1,4 @@
-"""Over dialled connections a token goes only to a server that has proved who it is."""
+"""The Vault transport sends tokens only to verified servers and retries only when that is safe."""
 
 from __future__ import annotations
 
@@ -23,11 +23,10 @@ TOKEN = Secret("s.canary")
 
 
 class Server(ThreadingHTTPServer):
-    """Answers like a Vault that is well, and keeps the tokens that it was shown; a POST it never answers."""
+    """Responds to GET like a healthy Vault and records the tokens. It drops every POST."""
 
     tokens: list[str | None]
     cuts = 0
-    """So many of the next GETs are not answered either."""
     posts = 0
 
 
@@ -60,21 +59,21 @@ def server(tmp_path: Path) -> Iterator[Server]:
     (tmp_path / "pair.pem").write_text(pair.certificate + pair.key.reveal())
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(tmp_path / "pair.pem")
-    with Server(("127.0.0.1", 0), Answers) as made:
-        made.tokens, made.socket = [], context.wrap_socket(made.socket, server_side=True)
-        threading.Thread(target=made.serve_forever, args=(0.05,), daemon=True).start()
-        yield made
-        made.shutdown()
+    with Server(("127.0.0.1", 0), Answers) as fake:
+        fake.tokens, fake.socket = [], context.wrap_socket(fake.socket, server_side=True)
+        threading.Thread(target=fake.serve_forever, args=(0.05,), daemon=True).start()
+        yield fake
+        fake.shutdown()
 
 
 def dial(server: Server, name: str) -> Dial:
-    def opened(proven: bool) -> ssl.SSLSocket:
+    def connect(proven: bool) -> ssl.SSLSocket:
         context = ssl.create_default_context(cadata=AUTHORITY.certificate)
         if not proven:
             context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         return context.wrap_socket(socket.create_connection(server.server_address), server_hostname=name)
 
-    return opened
+    return connect
 
 
 def test_a_server_that_is_not_trusted_says_how_it_is_and_sees_no_token(server: Server) -> None:
@@ -94,10 +93,13 @@ def test_one_that_is_gets_it_and_an_answer_that_is_lost_is_an_unknown_outcome(se
 
 
 def test_a_port_that_is_not_forwarded_has_changed_nothing() -> None:
-    def refused(proven: bool) -> ssl.SSLSocket:
+    def failing_dial(proven: bool) -> ssl.SSLSocket:
         raise KubernetesError("vault-0 port 8200: connection refused", 502)
 
-    with VaultClient("https://vault-0:8200", dial=refused) as client, pytest.raises(VaultError) as caught:
+    with (
+        VaultClient("https://vault-0:8200", dial=failing_dial) as client,
+        pytest.raises(VaultError) as caught,
+    ):
         client.write("kv/a", {})
     assert caught.value.kind == "unreachable"
 

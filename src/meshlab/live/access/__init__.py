@@ -1,1 +1,4 @@
-"""How the machines of a target are reached: a file for each way, listed in `table`; `ways` takes the right one."""
+"""Access methods for a target's machines: private address, public address, SSH jump host or Talos endpoint.
+
+Start with `router`, which selects a method for each machine from the registry in `table`.
+"""

@@ -1,4 +1,4 @@
-"""Through machines of the cluster that pass calls on to all others, as `talosctl --endpoints` does."""
+"""Access through control-plane nodes that proxy Talos calls, as with `talosctl --endpoints`."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from meshlab.live.target import ReachRule, Target
 
 PORT = 50000
 FRESH_S = 30.0
-"""How long the endpoint that answered is taken without a look."""
+"""How long a reachable endpoint is reused before it is probed again."""
 CONNECT_S = 3.0
 
 
 class Endpoint:
-    """Reaches machines through the first endpoint that answers: control planes, by address or name."""
+    """Connects through the first reachable Talos endpoint."""
 
     def __init__(
         self, rule: ReachRule, target: Target, cluster: str, clock: Callable[[], float] = time.monotonic
@@ -30,13 +30,7 @@ class Endpoint:
         self._good: tuple[str, float] = ("", float("-inf"))
 
     def host(self) -> str:
-        """Gives an endpoint that takes connections now.
-
-        Raises
-        ------
-        NoWay
-            None does.
-        """
+        """Return an endpoint that accepts connections, or raise `NoRouteError`."""
         with self._lock:
             host, since = self._good
             if self._clock() - since > FRESH_S:

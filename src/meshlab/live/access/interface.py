@@ -1,4 +1,4 @@
-"""What a way to the machines offers: for each cluster address, the one to connect to from here."""
+"""The protocol that access methods implement."""
 
 from __future__ import annotations
 
@@ -8,18 +8,18 @@ from meshlab.live.target import ReachRule, Target
 
 
 class Way(Protocol):
-    """One way to the machines of a network. Ports stay as they are, and certificates are checked as ever."""
+    """Maps cluster addresses to reachable addresses. Ports and certificate verification are unaffected."""
 
     def __init__(self, rule: ReachRule, target: Target, cluster: str) -> None: ...
 
     def address(self, machine: str) -> str:
-        """Gives the address to connect to for a machine's cluster address.
+        """Return the address to dial for a machine's cluster address.
 
         Raises
         ------
-        NoWay
-            A jump host does not let us in, say.
+        NoRouteError
+            The path is unusable, for example because a jump host rejects the login.
         """
 
     def close(self) -> None:
-        """Ends what it opened."""
+        """Close any tunnels or connections."""

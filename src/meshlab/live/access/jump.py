@@ -1,7 +1,7 @@
-"""Through an SSH host that stands near the machines, with the user's own `ssh`, keys and agent.
+"""Access through an SSH jump host, using the user's `ssh`, keys and agent.
 
-For each machine one `ssh` carries the ports of Talos and Kubernetes to a loopback address of its own: ports stay what
-they are.
+One `ssh` process per machine forwards the etcd, Talos and Kubernetes ports. Each machine gets a separate
+loopback address, so port numbers are unchanged.
 """
 
 from __future__ import annotations
@@ -19,15 +19,14 @@ from meshlab.live.target import ReachRule, Target
 PORTS = (2379, 50000, 6443)
 READY_S = 30.0
 AGAIN_S = 10.0
-"""So long after a failure the host is not tried again: whoever asks meanwhile is told the same."""
+"""After a failure, callers get the cached error for this long."""
 _LOOPBACK = ipaddress.ip_network("127.0.0.0/8")
 
 _WITH_US = 'exec 3<&0 </dev/null; { read -r _ <&3; kill 0; } >/dev/null 2>&1 & exec "$@" 3<&-'
-"""For a shell: become a program that ends when this process does, whatever ends it.
+"""A shell wrapper that terminates a program when this process exits for any reason.
 
-We hold the other end of its input, and the kernel lets go of that for us. Who waits for it stands beside the program,
-in a process group of their own: `kill 0` never meets a stranger who was given an old number. (Linux can kill a child
-with its parent, but takes the thread that started it for the parent.)
+The kernel closes the stdin pipe on exit, and a watcher then kills the dedicated process group. `kill 0` is safe
+against PID reuse. Linux's parent-death signal is unsuitable because it tracks the spawning thread.
 """
 
 
@@ -49,17 +48,17 @@ class Jump:
         self._failure = ""
 
     def address(self, machine: str) -> str:
-        # Asked before the lock as well: who has a way does not wait while the host is silent for another.
-        standing = self._standing(machine)
-        if standing:
-            return standing
+        # Check before locking, so that an existing tunnel is usable while another is slow to open.
+        existing = self._standing(machine)
+        if existing:
+            return existing
         with self._lock:
             return self._standing(machine) or self._opened(machine)
 
     def _standing(self, machine: str) -> str:
-        """Gives this machine's end of the way to a machine; nothing where there is none, or none any more."""
-        here, process = self._open.get(machine, ("", None))
-        return here if process is not None and process.poll() is None else ""
+        """Return the local address of the machine's running tunnel, or an empty string."""
+        local_address, process = self._open.get(machine, ("", None))
+        return local_address if process is not None and process.poll() is None else ""
 
     def _opened(self, machine: str) -> str:
         if self._closed.is_set():
@@ -68,32 +67,32 @@ class Jump:
             raise NoWay(self._failure)
         if machine in self._open:
             _end(self._open.pop(machine)[1])
-        here = _own_address(machine)
-        there = self._target.dial(machine)
+        local_address = _own_address(machine)
+        remote_address = self._target.dial(machine)
         try:
-            self._open[machine] = here, self._carried(here, there)
+            self._open[machine] = local_address, self._carried(local_address, remote_address)
         except NoWay as error:
             self._failed_at, self._failure = self._clock(), str(error)
             raise
-        return here
+        return local_address
 
     def _carried(self, here: str, there: str) -> subprocess.Popen[bytes]:
-        """Starts an `ssh` that carries a machine's ports, and waits until it does."""
-        asked = [f"-L{here}:{port}:{there}:{port}" for port in PORTS]
+        """Start `ssh` and wait until it forwards the machine's ports."""
+        forwards = [f"-L{here}:{port}:{there}:{port}" for port in PORTS]
         options = (
             "BatchMode=yes",
-            "ControlPath=none",  # the ports would be a shared connection's, which stays when this `ssh` ends
+            "ControlPath=none",  # a shared connection would keep the ports open after this `ssh` exits
             "ExitOnForwardFailure=yes",
             "ServerAliveInterval=10",
             "ConnectTimeout=10",
-            "LogLevel=ERROR",  # a line for each refused connection would fill the pipe that nobody reads later
+            "LogLevel=ERROR",  # logging every refused connection would fill the unread stderr pipe
         )
         ssh = [
             "ssh",
             "-N",
             f"-p{self._port}",
             *(f"-o{option}" for option in options),
-            *asked,
+            *forwards,
             "--",
             self._host,
         ]
@@ -111,13 +110,13 @@ class Jump:
         try:
             ready = self._carries(process, here)
         finally:
-            said = "" if ready else _end(process)
+            stderr = "" if ready else _end(process)
         if not ready:
-            raise NoWay(f"cannot connect through jump host {self._host}: {said or 'no response'}")
+            raise NoWay(f"cannot connect through jump host {self._host}: {stderr or 'no response'}")
         return process
 
     def _carries(self, process: subprocess.Popen[bytes], here: str) -> bool:
-        """Waits until an `ssh` carries the ports, or will not any more; gives whether it does."""
+        """Return True once the tunnel listens, or False on exit, close or timeout."""
         deadline = self._clock() + READY_S
         while not _listens(here):
             if process.poll() is not None or self._closed.is_set() or self._clock() > deadline:
@@ -126,7 +125,7 @@ class Jump:
         return True
 
     def close(self) -> None:
-        self._closed.set()  # who waits for the host just now gives up, and with it the lock
+        self._closed.set()  # makes a thread that is waiting for a tunnel release the lock
         with self._lock:
             for _, process in self._open.values():
                 _end(process)
@@ -134,17 +133,17 @@ class Jump:
 
 
 def _end(process: subprocess.Popen[bytes]) -> str:
-    """Ends an `ssh` and gives the last that it said."""
+    """Kill the process and return the last line of its stderr."""
     process.kill()
-    said = process.communicate()[1].decode(errors="replace").strip().splitlines()
-    return said[-1] if said else ""
+    stderr = process.communicate()[1].decode(errors="replace").strip().splitlines()
+    return stderr[-1] if stderr else ""
 
 
 def _own_address(machine: str) -> str:
-    """Gives a loopback address on which the ports are free; for a machine the same each time, where it can be."""
+    """Return a loopback address with free ports, stable per machine if possible."""
     number = int(ipaddress.ip_address(machine))
-    for turn in range(1, 250):
-        address = str(_LOOPBACK[(number + turn * 0x10000) % (_LOOPBACK.num_addresses - 2) + 1])
+    for attempt in range(1, 250):
+        address = str(_LOOPBACK[(number + attempt * 0x10000) % (_LOOPBACK.num_addresses - 2) + 1])
         if all(_free(address, port) for port in PORTS):
             return address
     raise NoWay("no loopback address has free ports for the SSH tunnel")

@@ -1,4 +1,4 @@
-"""Straight to each machine's cluster address: through a VPN or a peering, or from the same rack."""
+"""Direct access to cluster addresses, over a VPN, peering or local network."""
 
 from __future__ import annotations
 

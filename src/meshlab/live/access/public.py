@@ -1,4 +1,4 @@
-"""To the public address of each EC2 instance, as AWS gives it now: it changes when an instance was stopped."""
+"""Access through the public addresses of EC2 instances, which change after a stop and start."""
 
 from __future__ import annotations
 
@@ -9,13 +9,12 @@ from collections.abc import Callable
 from meshlab.live.target import ReachRule, Target
 
 FRESH_S = 30.0
-"""How long an answer of AWS serves."""
 ABSENT_S = 5.0
-"""How long it serves for a machine that had no public address in it: one that starts gets its own within seconds."""
+"""Short, because a starting instance gets its public address within seconds."""
 
 
 class Public:
-    """Reaches instances from the internet. While one has no public address, nobody answers for it."""
+    """Connects to an instance's public address, falling back to its private address."""
 
     def __init__(
         self, rule: ReachRule, target: Target, cluster: str, clock: Callable[[], float] = time.monotonic
@@ -35,7 +34,7 @@ class Public:
             return self._target.dial(self._known.get(machine, machine))
 
     def _listed(self) -> dict[str, str]:
-        """Gives the public address of every running instance by its private one; what is known where AWS is silent."""
+        """Map private to public addresses. Return the cached mapping if the AWS call fails."""
         from meshlab.live.aws.errors import AwsError
         from meshlab.live.aws.session import AwsSession
         from meshlab.live.aws.sweep import find_by_tag

@@ -1,4 +1,4 @@
-"""The ways to the machines, by the word of a target file."""
+"""Registry of access methods, keyed by ``reach.by`` in a target file."""
 
 from __future__ import annotations
 

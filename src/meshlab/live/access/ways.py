@@ -1,4 +1,4 @@
-"""All ways of one target together: where to connect for any machine's cluster address."""
+"""Route connections to each machine through the access method that the target specifies."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class Ways:
-    """Takes, for each machine, the way that the target names; opened when first asked for."""
+    """Selects the access method for each machine and opens it on first use."""
 
     def __init__(self, target: Target, cluster: str) -> None:
         self._target = target
@@ -30,13 +30,7 @@ class Ways:
         self._closed = False
 
     def dial(self, machine: str) -> str:
-        """Gives the address to connect to for a machine's cluster address.
-
-        Raises
-        ------
-        NoWay
-            The way cannot be gone, or all were closed.
-        """
+        """Return the address to dial for a machine. Raise `NoRouteError` if the path is unusable or closed."""
         return self._way(machine).address(machine)
 
     def _way(self, machine: str, endpoints: Sequence[str] = ()) -> Way:
@@ -44,7 +38,7 @@ class Ways:
         if endpoints and rule not in self._target.reach:
             rule = ReachRule(rule.source, "endpoint", ",".join(endpoints))
         with self._lock:
-            if self._closed:  # a question still open then would open one that nobody closes
+            if self._closed:  # a late request would open a tunnel that is never closed
                 raise NoWay(f"the connections to {self._cluster} were closed")
             if rule not in self._open:
                 self._open[rule] = WAYS[rule.by](rule, self._target, self._cluster)
@@ -53,16 +47,16 @@ class Ways:
     def talos(
         self, machine: str, credentials: Talosconfig | None, *, timeout_s: float, fingerprint: str = ""
     ) -> TalosClient:
-        """Gives a client of one machine's Talos API, to be used in a `with` block.
+        """Return a Talos client for one machine, for use in a `with` block.
 
         Parameters
         ----------
         machine
-            Its cluster address.
+            The cluster address.
         credentials
-            None: without any, as a machine without a configuration is spoken to. Those of Omni lead through it.
+            None for maintenance mode. With an Omni talosconfig, calls go through Omni.
         fingerprint
-            Of the one certificate that it may show; empty: any.
+            The pinned certificate fingerprint. Empty disables pinning.
         """
         from meshlab.live.omni.addresses import Addresses
         from meshlab.live.omni.door import through_omni
@@ -76,27 +70,29 @@ class Ways:
             return through_omni(*omni, machine, known=self._in_omni, timeout_s=timeout_s)
         # The user's talosconfig is used as talosctl uses it, through its endpoints, unless the target has a rule.
         bound = self._target.clients is not None and credentials is self._target.clients.talos
-        way = self._way(machine, credentials.endpoints if credentials and bound else ())
-        if isinstance(way, Endpoint):
+        method = self._way(machine, credentials.endpoints if credentials and bound else ())
+        if isinstance(method, Endpoint):
             if credentials is None:
                 raise NoWay(f"{machine} is in maintenance mode, so Talos endpoints cannot proxy calls to it")
-            own = machine in way.hosts
-            host, node = (machine, None) if own else (way.host(), machine)
+            is_endpoint = machine in method.hosts
+            host, node = (machine, None) if is_endpoint else (method.host(), machine)
             return TalosClient(host, credentials, node=node, timeout_s=timeout_s, dial=self._target.dial)
         return TalosClient(machine, credentials, timeout_s=timeout_s, dial=self.dial, fingerprint=fingerprint)
 
     def api_servers(self, masters: Iterable[str]) -> list[str]:
-        """Gives the URLs of the API servers of control planes; none where only calls of Talos lead to these.
+        """Return the API server URLs of the control-plane nodes.
 
-        People then reach the API where their kubeconfig says.
+        Nodes behind a Talos endpoint are omitted. With no URLs, clients use the server in the kubeconfig.
         """
-        return [f"https://{one}:6443" for one in masters if self._target.way_to(one).by != "endpoint"]
+        return [
+            f"https://{address}:6443" for address in masters if self._target.way_to(address).by != "endpoint"
+        ]
 
     def close(self) -> None:
-        """Ends what was opened on the way."""
+        """Close all open access methods."""
         with self._lock:
             self._closed = True
-            ways = list(self._open.values())
+            methods = list(self._open.values())
             self._open = {}
-        for way in ways:
-            way.close()
+        for method in methods:
+            method.close()

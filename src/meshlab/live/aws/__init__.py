@@ -1,5 +1,5 @@
-"""AWS through boto3: one door for every call, errors by what to do about them, and the operations bring-up needs.
+"""Typed AWS operations on top of boto3.
 
-``session`` is the door; ``network``, ``compute`` and ``keys`` are thin typed operations; ``sweep`` proves that nothing
-is left. Nothing here decides whether an object should be made: that is the journal's work (``provision``).
+Start with `session`, which sends every call and classifies errors. `network`, `compute` and `keys` wrap
+individual operations, and `sweep` finds leftover resources. `meshlab.provision` decides what to create.
 """

@@ -1,4 +1,4 @@
-"""Machines: images, launch templates and instances."""
+"""EC2 operations on AMIs, launch templates and instances."""
 
 from __future__ import annotations
 
@@ -33,16 +33,16 @@ _TAGGED_AT_LAUNCH = ("instance", "volume", "network-interface")
 
 @dataclass(frozen=True)
 class LaunchSpec:
-    """What every machine of a role has in common (facts/live-bringup §1.7).
+    """The launch settings shared by all instances of a role.
 
     Parameters
     ----------
     volume
-        The encrypted root volume; etcd's data is on it.
+        The encrypted root volume, which also holds the etcd data.
     kms_key
-        Key of the volume; None is the account's own for EBS.
+        The volume's encryption key. None selects the account's default EBS key.
     hop_limit
-        Hops an answer of the metadata service may take: 1 keeps pods from it, 2 lets Vault use the instance profile.
+        The IMDS response hop limit. 1 blocks pods, and 2 lets Vault use the instance profile.
     """
 
     image: str
@@ -57,7 +57,7 @@ class LaunchSpec:
     tags: Mapping[str, str] | None = None
 
     def data(self) -> dict[str, Any]:
-        """The part of a launch that a launch template holds."""
+        """Return the settings as ``LaunchTemplateData``."""
         data: dict[str, Any] = {
             "ImageId": self.image,
             "InstanceType": self.instance_type,
@@ -84,24 +84,24 @@ def launch_tags(tags: Mapping[str, str]) -> list[dict[str, Any]]:
 
 
 def _mappings(volume: Volume, device: str = ROOT_DEVICE, kms_key: str | None = None) -> list[dict[str, Any]]:
-    said: dict[str, Any] = {
+    ebs: dict[str, Any] = {
         "VolumeSize": volume.gib,
         "VolumeType": volume.type,
         "Encrypted": True,
         "DeleteOnTermination": True,
-        **{key.capitalize(): may for key, may in volume.bought.items()},
+        **{key.capitalize(): value for key, value in volume.bought.items()},
         **({"KmsKeyId": kms_key} if kms_key else {}),
     }
-    return [{"DeviceName": device, "Ebs": said}]
+    return [{"DeviceName": device, "Ebs": ebs}]
 
 
 def talos_image(aws: AwsSession, version: str, arch: str = "amd64") -> Image:
-    """The one Talos image of exactly this version, region and architecture; never "the most recent".
+    """Return the official Talos AMI for an exact version and architecture in the session's region.
 
     Raises
     ------
     AwsError
-        NOT_FOUND when the vendor has none of that name, INVALID when there are several.
+        NOT_FOUND if no AMI matches, or INVALID if several do.
     """
     name = f"talos-{version}-{aws.region}-{arch}"
     rows = aws.rows(
@@ -120,7 +120,7 @@ def talos_image(aws: AwsSession, version: str, arch: str = "amd64") -> Image:
 
 
 def zones_offering(aws: AwsSession, instance_type: str) -> tuple[str, ...]:
-    """The zones in which an instance type can be had, by name."""
+    """Return the sorted names of the zones that offer an instance type."""
     rows = aws.rows(
         "ec2",
         "describe_instance_type_offerings",
@@ -133,8 +133,8 @@ def zones_offering(aws: AwsSession, instance_type: str) -> tuple[str, ...]:
 
 def quota(aws: AwsSession, service: str, code: str) -> float:
     """Return the account's applied value of a quota, by its Service Quotas codes."""
-    answer = aws.call("service-quotas", "get_service_quota", ServiceCode=service, QuotaCode=code)
-    return float(answer["Quota"]["Value"])
+    response = aws.call("service-quotas", "get_service_quota", ServiceCode=service, QuotaCode=code)
+    return float(response["Quota"]["Value"])
 
 
 def is_standard(instance_type: str) -> bool:
@@ -144,8 +144,10 @@ def is_standard(instance_type: str) -> bool:
 
 def architecture(aws: AwsSession, instance_type: str) -> str:
     """The architecture of an instance type as Talos names it: ``amd64`` or ``arm64``."""
-    known = _instance_types(aws, [instance_type])[instance_type]["ProcessorInfo"]["SupportedArchitectures"]
-    return "arm64" if "arm64" in known else "amd64"
+    supported = _instance_types(aws, [instance_type])[instance_type]["ProcessorInfo"][
+        "SupportedArchitectures"
+    ]
+    return "arm64" if "arm64" in supported else "amd64"
 
 
 def nvme_instance_store(aws: AwsSession, instance_type: str) -> list[int]:
@@ -157,14 +159,14 @@ def nvme_instance_store(aws: AwsSession, instance_type: str) -> list[int]:
 
 
 def vcpus_in_use(aws: AwsSession, *, but: tuple[str, str]) -> float:
-    """How many vCPUs count against the quota of standard on-demand instances now, without those that carry a tag."""
+    """Count the vCPUs under the standard On-Demand quota, except on instances with `exclude_tag`."""
     states = [{"Name": "instance-state-name", "Values": ["pending", "running"]}]
-    there = [
-        one for one in _instances(aws, Filters=states) if one.on_demand and one.tags.get(but[0]) != but[1]
+    instances = [
+        item for item in _instances(aws, Filters=states) if item.on_demand and item.tags.get(but[0]) != but[1]
     ]
-    types = [one.type for one in there if is_standard(one.type)]
-    known = _instance_types(aws, sorted(set(types))) if types else {}
-    return float(sum(known[kind]["VCpuInfo"]["DefaultVCpus"] for kind in types))
+    types = [item.type for item in instances if is_standard(item.type)]
+    type_info = _instance_types(aws, sorted(set(types))) if types else {}
+    return float(sum(type_info[kind]["VCpuInfo"]["DefaultVCpus"] for kind in types))
 
 
 def _instance_types(aws: AwsSession, types: list[str]) -> dict[str, dict[str, Any]]:
@@ -175,7 +177,7 @@ def _instance_types(aws: AwsSession, types: list[str]) -> dict[str, dict[str, An
 def create_launch_template(
     aws: AwsSession, name: str, spec: LaunchSpec, tags: Mapping[str, str], *, token: str
 ) -> LaunchTemplate:
-    """Makes a launch template, once per token; its name is a natural key too. It holds no user data."""
+    """Create a launch template without user data. The token makes this idempotent, and names are unique."""
     row = aws.call(
         "ec2",
         "create_launch_template",
@@ -188,7 +190,7 @@ def create_launch_template(
 
 
 def template_data(aws: AwsSession, template: str) -> dict[str, Any]:
-    """What the default version of a launch template holds, as `LaunchSpec.data` says it."""
+    """Return the ``LaunchTemplateData`` of a template's default version."""
     rows = aws.rows(
         "ec2",
         "describe_launch_template_versions",
@@ -196,27 +198,27 @@ def template_data(aws: AwsSession, template: str) -> dict[str, Any]:
         LaunchTemplateId=template,
         Versions=["$Default"],
     )
-    found: dict[str, Any] = rows[0]["LaunchTemplateData"]
-    return found
+    data: dict[str, Any] = rows[0]["LaunchTemplateData"]
+    return data
 
 
 def renew_launch_template(aws: AwsSession, template: str, spec: LaunchSpec, *, token: str) -> int:
-    """Gives a launch template another version, which is the default from now on; gives its number."""
-    made = aws.call(
+    """Create a new default version of a launch template and return its number."""
+    version = aws.call(
         "ec2",
         "create_launch_template_version",
         LaunchTemplateId=template,
         LaunchTemplateData=spec.data(),
         ClientToken=token,
     )["LaunchTemplateVersion"]
-    number = int(made["VersionNumber"])
-    chosen = {"LaunchTemplateId": template, "DefaultVersion": str(number)}
-    aws.call("ec2", "modify_launch_template", ClientToken=token, **chosen)
+    number = int(version["VersionNumber"])
+    params = {"LaunchTemplateId": template, "DefaultVersion": str(number)}
+    aws.call("ec2", "modify_launch_template", ClientToken=token, **params)
     return number
 
 
 def delete_launch_template(aws: AwsSession, template: str) -> None:
-    """Removes a launch template with all versions."""
+    """Delete a launch template and all its versions."""
     aws.call("ec2", "delete_launch_template", LaunchTemplateId=template)
 
 
@@ -233,9 +235,10 @@ def run_instance(
     volume: Volume | None = None,
     kms_key: str | None = None,
 ) -> Instance:
-    """Launches one instance, once per token, by a template (its default version) or by a spec.
+    """Launch an instance from a template's default version or from a spec. The token makes this idempotent.
 
-    Tags go on the instance, its volumes and its network interfaces. User data holds the cluster's private keys when it
+    Tags go on the instance, its volumes and its network interfaces. User data holds the cluster's private keys
+    when it
     is a machine config; ``None`` leaves the machine in maintenance mode, to be configured over the Talos API.
     ``volume``, under ``kms_key``, takes the place of the template's root volume.
 
@@ -259,7 +262,7 @@ def run_instance(
                 " docs"
             )
         params["UserData"] = raw
-    answer = aws.call(
+    response = aws.call(
         "ec2",
         "run_instances",
         MinCount=1,
@@ -270,25 +273,25 @@ def run_instance(
         TagSpecifications=launch_tags(tags),
         **params,
     )
-    return instance_of(answer["Instances"][0])
+    return instance_of(response["Instances"][0])
 
 
 def instance(aws: AwsSession, instance_id: str) -> Instance:
-    """One instance as it is now."""
-    found = _instances(aws, InstanceIds=[instance_id])
-    if not found:
+    """Return an instance, or raise NOT_FOUND."""
+    instances = _instances(aws, InstanceIds=[instance_id])
+    if not instances:
         raise AwsError(ErrorKind.NOT_FOUND, "InvalidInstanceID.NotFound", f"instance {instance_id} not found")
-    return found[0]
+    return instances[0]
 
 
 def _instances(aws: AwsSession, **params: Any) -> list[Instance]:
     reservations = aws.rows("ec2", "describe_instances", "Reservations", **params)
-    found = [instance_of(row) for reservation in reservations for row in reservation["Instances"]]
-    return sorted(found, key=lambda item: item.id)
+    instances = [instance_of(row) for reservation in reservations for row in reservation["Instances"]]
+    return sorted(instances, key=lambda item: item.id)
 
 
 def health(aws: AwsSession, ids: Sequence[str]) -> list[InstanceHealth]:
-    """Status checks and announced events of instances, in the order asked for."""
+    """Return the status checks and scheduled events of instances, in the order of `ids`."""
     rows = aws.rows(
         "ec2",
         "describe_instance_status",
@@ -296,8 +299,8 @@ def health(aws: AwsSession, ids: Sequence[str]) -> list[InstanceHealth]:
         InstanceIds=list(ids),
         IncludeAllInstances=True,
     )
-    found = {row["InstanceId"]: _health_of(row) for row in rows}
-    return [found[instance_id] for instance_id in ids if instance_id in found]
+    health_by_id = {row["InstanceId"]: _health_of(row) for row in rows}
+    return [health_by_id[instance_id] for instance_id in ids if instance_id in health_by_id]
 
 
 def _health_of(row: Mapping[str, Any]) -> InstanceHealth:
@@ -316,67 +319,69 @@ def _health_of(row: Mapping[str, Any]) -> InstanceHealth:
 
 def is_protected(aws: AwsSession, instance_id: str) -> bool:
     """Whether an instance is protected against termination."""
-    asked = {"InstanceId": instance_id, "Attribute": "disableApiTermination"}
-    return bool(aws.call("ec2", "describe_instance_attribute", **asked)["DisableApiTermination"].get("Value"))
+    params = {"InstanceId": instance_id, "Attribute": "disableApiTermination"}
+    return bool(
+        aws.call("ec2", "describe_instance_attribute", **params)["DisableApiTermination"].get("Value")
+    )
 
 
 def set_termination_protection(aws: AwsSession, instance_id: str, on: bool) -> None:
-    """Protects an instance against termination, or no longer; may be repeated."""
+    """Enable or disable termination protection. Idempotent."""
     aws.call("ec2", "modify_instance_attribute", InstanceId=instance_id, DisableApiTermination={"Value": on})
 
 
 def terminate(aws: AwsSession, instance_id: str) -> None:
-    """Ends an instance for good; PROTECTED while it is protected. May be repeated."""
+    """Terminate an instance. Idempotent. Fails with PROTECTED under termination protection."""
     aws.call("ec2", "terminate_instances", InstanceIds=[instance_id])
 
 
 def stop(aws: AwsSession, instance_id: str) -> None:
-    """Powers an instance off; its volumes stay, its instance store does not."""
+    """Stop an instance. Its EBS volumes persist, but its instance store is erased."""
     aws.call("ec2", "stop_instances", InstanceIds=[instance_id])
 
 
 def start(aws: AwsSession, instance_id: str) -> None:
-    """Powers a stopped instance on."""
+    """Start a stopped instance."""
     aws.call("ec2", "start_instances", InstanceIds=[instance_id])
 
 
 def change_type(aws: AwsSession, instance_id: str, instance_type: str) -> None:
-    """Gives a stopped instance another type; may be repeated."""
+    """Change the type of a stopped instance. Idempotent."""
     wanted = {"Value": instance_type}
     aws.call("ec2", "modify_instance_attribute", InstanceId=instance_id, InstanceType=wanted)
 
 
 def reboot(aws: AwsSession, instance_id: str) -> None:
-    """Reboots an instance."""
+    """Reboot an instance."""
     aws.call("ec2", "reboot_instances", InstanceIds=[instance_id])
 
 
 def console(aws: AwsSession, instance_id: str) -> str:
-    """What an instance has written on its serial console until now, at most the last 64 KiB.
+    """Return up to the last 64 KiB of an instance's serial console output.
 
-    Without ``Latest`` AWS gives what it kept at the last start, minutes later. Only Nitro instances have it, which are
-    also the only ones that boot a Talos image.
+    Without ``Latest``, AWS returns output buffered at the last start, minutes late. The option requires a Nitro
+    instance, as does the Talos image.
     """
-    answer = aws.call("ec2", "get_console_output", InstanceId=instance_id, Latest=True)
-    return str(answer.get("Output", ""))
+    response = aws.call("ec2", "get_console_output", InstanceId=instance_id, Latest=True)
+    return str(response.get("Output", ""))
 
 
 def user_data(aws: AwsSession, instance_id: str) -> Secret[bytes]:
-    """What an instance was launched with, as a secret."""
-    answer = aws.call("ec2", "describe_instance_attribute", InstanceId=instance_id, Attribute="userData")
-    raw = answer.get("UserData", {}).get("Value") or ""
+    """Return an instance's decoded user data."""
+    response = aws.call("ec2", "describe_instance_attribute", InstanceId=instance_id, Attribute="userData")
+    raw = response.get("UserData", {}).get("Value") or ""
     return Secret(base64.b64decode(raw), name=f"user data of {instance_id}")
 
 
 def launch_template_of(row: Mapping[str, Any]) -> LaunchTemplate:
-    """A described launch template."""
+    """Convert an item of DescribeLaunchTemplates."""
     return LaunchTemplate(
         row["LaunchTemplateId"], row["LaunchTemplateName"], int(row["DefaultVersionNumber"]), tags_of(row)
     )
 
 
 def instance_of(row: Mapping[str, Any]) -> Instance:
-    """A described instance."""
+    """Convert an item of DescribeInstances."""
     reason = row.get("StateReason", {})
     text = ": ".join(part for part in (reason.get("Code", ""), reason.get("Message", "")) if part)
     return Instance(

@@ -1,4 +1,4 @@
-"""Access keys: those given by hand, and the one of an embedded cloud, which lies beside its target."""
+"""Explicit AWS access keys, including the emulator's key in the target directory."""
 
 from __future__ import annotations
 
@@ -12,31 +12,25 @@ from meshlab.live.target import Target
 from meshlab.model.errors import LiveError
 
 KEY_FILE = "aws-access-key"
-"""In the directory of an embedded target: the access key of its cloud."""
+"""The file in an emulated target's directory that holds the AWS emulator's access key."""
 
 
 @dataclass(frozen=True)
 class Credentials:
-    """Access keys given by hand. Without them boto3's own chain is used (profile, environment, instance)."""
+    """An explicit access key, used instead of boto3's default credential chain."""
 
     access_key: str
     secret_key: Secret[str]
     token: Secret[str] | None = None
 
     def save(self, folder: Path) -> None:
-        """Writes them where the sessions for an embedded target look for them, for its owner only."""
+        """Write the key to `KEY_FILE` in a directory, readable only by the owner."""
         pair = {"access_key": self.access_key, "secret_key": self.secret_key.reveal()}
         private_file.write(folder / KEY_FILE, json.dumps(pair))
 
     @classmethod
     def of(cls, target: Target) -> Credentials | None:
-        """Gives the access key that an embedded target's cloud takes; None where none was written.
-
-        Raises
-        ------
-        LiveError
-            What was written is no access key.
-        """
+        """Read an emulated target's key. Return None if the file is missing, or raise `LiveError` if it is invalid."""
         path = target.directory / KEY_FILE
         try:
             pair = json.loads(path.read_text())
@@ -48,4 +42,4 @@ class Credentials:
 
 
 NOBODY = Credentials("meshlab-embedded", Secret("not-a-secret", name="AWS secret key"))
-"""Keys that are nobody's, for an endpoint that asks for none."""
+"""Placeholder keys for an endpoint that does not authenticate requests."""

@@ -1,4 +1,4 @@
-"""AWS errors sorted by what a caller does next. The table is ``facts/live-bringup`` §1.3."""
+"""Classify AWS error codes by how the caller should recover."""
 
 from __future__ import annotations
 
@@ -9,51 +9,51 @@ from meshlab.model.errors import LiveError
 
 
 class ErrorKind(StrEnum):
-    """What an error means for the caller. One kind for each reaction."""
+    """A class of AWS errors that share a recovery strategy."""
 
     THROTTLED = "throttled"
-    """Refused for its rate; nothing was done. Back off, keep the token."""
+    """The request was rate-limited and had no effect. Back off and reuse the client token."""
     UNKNOWN_OUTCOME = "unknown_outcome"
-    """It may have been done. Same token again, or probe."""
+    """The request may have taken effect. Retry with the same token, or check the state."""
     UNREACHABLE = "unreachable"
-    """It never arrived, or it was a read. Nothing was done."""
+    """The request was never delivered, or was a read. Nothing changed."""
     EXISTS = "exists"
-    """Something with this natural key is there: read it, compare, adopt or stop."""
+    """A resource with this natural key exists. Compare it, then adopt it or stop."""
     NOT_FOUND = "not_found"
-    """There is no such object."""
+    """The resource does not exist."""
     LAGGING = "lagging"
-    """It was made a moment ago and cannot be seen yet. Wait, never create again."""
+    """A new resource is not visible yet (eventual consistency). Wait, and do not create it again."""
     NOT_READY = "not_ready"
-    """It is in a state that does not allow this. Wait for the state, then repeat."""
+    """The resource is in the wrong state. Wait, then retry."""
     DENIED = "denied"
-    """The credentials may not. Stop; the run stays resumable."""
+    """Authentication or authorization failed. Stop; the run can be resumed."""
     QUOTA = "quota"
-    """An account limit. Stop and show it."""
+    """An account quota is exhausted. Stop and report it."""
     CAPACITY = "capacity"
-    """The zone has none of this type now. Another type needs another token."""
+    """The zone has no capacity for the instance type. Trying another type requires a new token."""
     DEPENDENCY = "dependency"
-    """Something still uses it."""
+    """Another resource still depends on this one."""
     PROTECTED = "protected"
     """Protection against termination or stop is set."""
     TOKEN_SPENT = "token_spent"
     """The token belongs to other parameters or to a terminated instance: a new attempt needs a new generation."""
     INVALID = "invalid"
-    """The request is wrong as it stands."""
+    """The request is invalid."""
 
 
 class AwsError(LiveError):
-    """A call to AWS that did not succeed.
+    """A failed AWS call.
 
     Attributes
     ----------
     kind
-        What to do next.
+        The recovery strategy.
     code, message
-        As AWS gave them (boto3's exception name where nothing was answered). Never holds parameters.
+        As returned by AWS, without request parameters. With no response, `code` is boto3's exception name.
     request_id
-        AWS's id of the request, to find it in CloudTrail; empty when nothing was answered.
+        The request ID for CloudTrail lookups. Empty if there was no response.
     operation
-        The API operation, ``ec2.run_instances``.
+        The API operation, such as ``ec2.run_instances``.
     """
 
     def __init__(
@@ -117,9 +117,9 @@ _SCALING_BUSY = re.compile(r"pending delete|not in InService or Standby|when att
 
 
 def classify(code: str, message: str, status: int) -> ErrorKind:
-    """The kind of an error that AWS answered.
+    """Classify an AWS error response.
 
-    A NotFound is NOT_FOUND here; the session makes it LAGGING when it knows that the object was just made.
+    The session later changes NOT_FOUND to LAGGING for recently created resources.
     """
     if code == "LimitExceeded" and "InstanceSessionsPerInstanceProfile" in message:
         return ErrorKind.EXISTS  # the profile already has its role, which a stale read did not show
@@ -132,7 +132,7 @@ def classify(code: str, message: str, status: int) -> ErrorKind:
     if code == "ValidationError" and _SCALING_UNKNOWN.search(message):
         return ErrorKind.NOT_FOUND
     if code in ("InvalidParameterValue", "ValidationError") and _PROFILE_UNKNOWN.search(message):
-        return ErrorKind.LAGGING  # IAM spreads in seconds to about two minutes
+        return ErrorKind.LAGGING  # IAM changes take up to about two minutes to propagate
     if status >= 500:
         return ErrorKind.UNKNOWN_OUTCOME
     return ErrorKind.INVALID

@@ -1,4 +1,4 @@
-"""KMS keys, for disks and for Vault's auto-unseal; and an instance profile that may use Vault's and nothing else."""
+"""KMS keys for disk encryption and Vault auto-unseal, and the IAM role that may use only the unseal key."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ TRUST = {
 
 
 def unseal_policy(key_arn: str) -> dict[str, Any]:
-    """What Vault's awskms seal needs on its one key (facts/live-bringup §1.7)."""
+    """Return the IAM policy that Vault's awskms seal needs for its key."""
     return {
         "Version": "2012-10-17",
         "Statement": [
@@ -36,34 +36,36 @@ def unseal_policy(key_arn: str) -> dict[str, Any]:
 
 
 def create_key(aws: AwsSession, description: str, tags: Mapping[str, str]) -> Key:
-    """Makes a KMS key. Neither token nor natural key: after a lost reply find it by :func:`keys_tagged`.
+    """Create a KMS key. Not idempotent: after a lost response, use :func:`find_keys_by_tags`.
 
-    A key cannot be taken back at once: it goes 7 to 30 days after it was asked to.
+    Deleting a key takes 7 to 30 days.
     """
     kms_tags = [{"TagKey": k, "TagValue": v} for k, v in sorted(tags.items())]
-    made = aws.call("kms", "create_key", Description=description, KeyUsage="ENCRYPT_DECRYPT", Tags=kms_tags)
-    return Key(*(made["KeyMetadata"][name] for name in ("KeyId", "Arn", "KeyState")))
+    response = aws.call(
+        "kms", "create_key", Description=description, KeyUsage="ENCRYPT_DECRYPT", Tags=kms_tags
+    )
+    return Key(*(response["KeyMetadata"][name] for name in ("KeyId", "Arn", "KeyState")))
 
 
 def enable_rotation(aws: AwsSession, key: str) -> None:
-    """Turns yearly rotation on; may be repeated."""
+    """Enable yearly key rotation. Idempotent."""
     aws.call("kms", "enable_key_rotation", KeyId=key)
 
 
 def revive(aws: AwsSession, found: Key) -> None:
-    """Makes a key serve again that was switched off, or is on its way out."""
+    """Enable a key that is disabled or pending deletion."""
     if found.state == "PendingDeletion":
         aws.call("kms", "cancel_key_deletion", KeyId=found.id)
     aws.call("kms", "enable_key", KeyId=found.id)
 
 
 def create_alias(aws: AwsSession, alias: str, key: str) -> None:
-    """Names a key (``alias/…``); a taken name is refused (EXISTS)."""
+    """Create an alias (``alias/…``). Fails with EXISTS if the name is taken."""
     aws.call("kms", "create_alias", AliasName=alias, TargetKeyId=key)
 
 
 def key(aws: AwsSession, name: str) -> Key | None:
-    """The key of an id or ARN, with its aliases, or of an alias, with that one; None when there is none."""
+    """Return a key by ID, ARN or alias, or None. A lookup by alias omits the key's other aliases."""
     try:
         row = aws.call("kms", "describe_key", KeyId=name)["KeyMetadata"]
     except AwsError as error:
@@ -77,19 +79,19 @@ def key(aws: AwsSession, name: str) -> Key | None:
 
 
 def keys_tagged(aws: AwsSession, tags: Mapping[str, str]) -> list[Key]:
-    """The keys that carry all these tags, those pending deletion included.
+    """Return the keys that have all of `tags`, including keys pending deletion.
 
-    One whose own policy keeps us from its tags is none that we made: AWS' key for certificates is such a one
-    (prowler-cloud/prowler issue 2467).
+    Keys whose policy hides their tags were not created by meshlab and are skipped. The AWS-managed key for
+    certificates is an example (prowler-cloud/prowler issue 2467).
     """
-    found = []
+    matches = []
     for row in aws.rows("kms", "list_keys", "Keys"):
-        there = key_tags(aws, row["KeyId"])
-        if all(there.get(name) == value for name, value in tags.items()):
-            one = key(aws, row["KeyId"])
-            if one is not None:
-                found.append(one)
-    return found
+        actual_tags = key_tags(aws, row["KeyId"])
+        if all(actual_tags.get(name) == value for name, value in tags.items()):
+            kms_key = key(aws, row["KeyId"])
+            if kms_key is not None:
+                matches.append(kms_key)
+    return matches
 
 
 def key_tags(aws: AwsSession, key_id: str) -> dict[str, str]:
@@ -104,17 +106,14 @@ def key_tags(aws: AwsSession, key_id: str) -> dict[str, str]:
 
 
 def delete_alias(aws: AwsSession, alias: str) -> None:
-    """Takes a key's name away."""
+    """Delete a key alias."""
     aws.call("kms", "delete_alias", AliasName=alias)
 
 
 def schedule_key_deletion(aws: AwsSession, key_id: str, *, days: int, approved_key: str) -> None:
-    """Asks for a key to be destroyed in 7 to 30 days. **Every Vault backup sealed with it is lost with it.**
+    """Schedule a key's deletion in 7 to 30 days. **Vault backups sealed with it become unrecoverable.**
 
-    Parameters
-    ----------
-    approved_key
-        The id of the key that a person approved for deletion; another one than ``key_id`` is refused.
+    `approved_key` is the ID that the user approved for deletion. It must equal `key_id`.
     """
     if approved_key != key_id:
         raise ValueError(f"deletion of key {key_id} was not approved (approved: {approved_key or 'none'})")
@@ -122,38 +121,38 @@ def schedule_key_deletion(aws: AwsSession, key_id: str, *, days: int, approved_k
 
 
 def create_role(aws: AwsSession, name: str, tags: Mapping[str, str]) -> str:
-    """Makes a role that EC2 may take on and gives its ARN. Natural key: the name (EXISTS)."""
-    made = aws.call(
+    """Create a role that EC2 can assume and return its ARN. Fails with EXISTS if the name is taken."""
+    response = aws.call(
         "iam",
         "create_role",
         RoleName=name,
         AssumeRolePolicyDocument=json.dumps(TRUST),
         Tags=tag_list(tags),
     )
-    return str(made["Role"]["Arn"])
+    return str(response["Role"]["Arn"])
 
 
 def allow_unseal(aws: AwsSession, role: str, key_arn: str) -> None:
-    """Lets a role use one key for Vault's seal; may be repeated."""
+    """Allow a role to use a key for Vault auto-unseal. Idempotent."""
     document = json.dumps(unseal_policy(key_arn))
     aws.call("iam", "put_role_policy", RoleName=role, PolicyName=POLICY, PolicyDocument=document)
 
 
 def create_instance_profile(aws: AwsSession, name: str, tags: Mapping[str, str]) -> str:
-    """Makes an instance profile and gives its ARN. Natural key: the name (EXISTS)."""
-    made = aws.call("iam", "create_instance_profile", InstanceProfileName=name, Tags=tag_list(tags))
-    return str(made["InstanceProfile"]["Arn"])
+    """Create an instance profile and return its ARN. Fails with EXISTS if the name is taken."""
+    response = aws.call("iam", "create_instance_profile", InstanceProfileName=name, Tags=tag_list(tags))
+    return str(response["InstanceProfile"]["Arn"])
 
 
 def put_role_in_profile(aws: AwsSession, profile: str, role: str) -> None:
-    """Puts a role into a profile, which holds one at most."""
+    """Add a role to an instance profile, which can hold only one."""
     aws.call("iam", "add_role_to_instance_profile", InstanceProfileName=profile, RoleName=role)
     aws.expect(profile)
 
 
 @dataclass(frozen=True)
 class Access:
-    """What lets an instance's pods use a role: its profile, by an association, and the hops of the metadata service."""
+    """The instance profile association and IMDS hop limit, which determine whether pods can use a role."""
 
     association: str
     profile: str
@@ -161,33 +160,35 @@ class Access:
 
 
 def access(aws: AwsSession, instance_id: str) -> Access:
-    """How an instance is now; association and profile are empty where it has none."""
-    of_it = [{"Name": "instance-id", "Values": [instance_id]}]
+    """Return an instance's role access. The association and profile are empty if it has no profile."""
+    filters = [{"Name": "instance-id", "Values": [instance_id]}]
     rows = aws.rows(
-        "ec2", "describe_iam_instance_profile_associations", "IamInstanceProfileAssociations", Filters=of_it
+        "ec2", "describe_iam_instance_profile_associations", "IamInstanceProfileAssociations", Filters=filters
     )
-    held = next((row for row in rows if row["State"] in ("associating", "associated")), None)
-    found = aws.rows("ec2", "describe_instances", "Reservations", InstanceIds=[instance_id])
-    hops = int(found[0]["Instances"][0]["MetadataOptions"]["HttpPutResponseHopLimit"])
-    if held is None:
+    association = next((row for row in rows if row["State"] in ("associating", "associated")), None)
+    reservations = aws.rows("ec2", "describe_instances", "Reservations", InstanceIds=[instance_id])
+    hops = int(reservations[0]["Instances"][0]["MetadataOptions"]["HttpPutResponseHopLimit"])
+    if association is None:
         return Access("", "", hops)
-    return Access(held["AssociationId"], held["IamInstanceProfile"]["Arn"].rpartition("/")[2], hops)
+    return Access(
+        association["AssociationId"], association["IamInstanceProfile"]["Arn"].rpartition("/")[2], hops
+    )
 
 
 def give_profile(aws: AwsSession, instance_id: str, profile: str) -> None:
-    """Gives an instance that has none a profile, while it runs."""
+    """Associate a profile with a running instance that has none."""
     aws.call(
         "ec2", "associate_iam_instance_profile", InstanceId=instance_id, IamInstanceProfile={"Name": profile}
     )
 
 
 def take_profile(aws: AwsSession, association: str) -> None:
-    """Takes its profile from an instance."""
+    """Remove an instance profile association."""
     aws.call("ec2", "disassociate_iam_instance_profile", AssociationId=association)
 
 
 def set_hops(aws: AwsSession, instance_id: str, hops: int) -> None:
-    """Says how far answers of the metadata service go: 2 is to the pods. It goes on asking for tokens."""
+    """Set the IMDS hop limit, still requiring IMDSv2 tokens. Pods need a limit of 2."""
     options = {"HttpTokens": "required", "HttpEndpoint": "enabled", "HttpPutResponseHopLimit": hops}
     aws.call("ec2", "modify_instance_metadata_options", InstanceId=instance_id, **options)
 
@@ -205,15 +206,15 @@ class IamEntity:
 
 def role_and_profile(aws: AwsSession, name: str) -> list[IamEntity]:
     """Return the role and the instance profile of this name, if they exist."""
-    found = []
+    entities = []
     for kind, operation, field in (
         ("role", "get_role", "Role"),
         ("instance profile", "get_instance_profile", "InstanceProfile"),
     ):
         if reply := _read(aws, operation, **{f"{field}Name": name}):
             row = reply[field]
-            found.append(IamEntity(kind, name, row[f"{field}Id"], row["CreateDate"], tags_of(row)))
-    return found
+            entities.append(IamEntity(kind, name, row[f"{field}Id"], row["CreateDate"], tags_of(row)))
+    return entities
 
 
 def role_exists(aws: AwsSession, name: str) -> bool:
@@ -222,9 +223,9 @@ def role_exists(aws: AwsSession, name: str) -> bool:
 
 
 def roles_in_profile(aws: AwsSession, name: str) -> tuple[str, ...] | None:
-    """The roles that an instance profile holds, one at most; None where there is no such profile."""
-    found = _read(aws, "get_instance_profile", InstanceProfileName=name)
-    return None if found is None else tuple(r["RoleName"] for r in found["InstanceProfile"]["Roles"])
+    """Return the profile's role names (at most one), or None if the profile does not exist."""
+    response = _read(aws, "get_instance_profile", InstanceProfileName=name)
+    return None if response is None else tuple(r["RoleName"] for r in response["InstanceProfile"]["Roles"])
 
 
 def _read(aws: AwsSession, operation: str, **named: str) -> dict[str, Any] | None:
@@ -237,20 +238,20 @@ def _read(aws: AwsSession, operation: str, **named: str) -> dict[str, Any] | Non
 
 
 def take_role_from_profile(aws: AwsSession, profile: str, role: str) -> None:
-    """Takes a role out of a profile."""
+    """Remove a role from an instance profile."""
     aws.call("iam", "remove_role_from_instance_profile", InstanceProfileName=profile, RoleName=role)
 
 
 def delete_instance_profile(aws: AwsSession, name: str) -> None:
-    """Removes an empty profile; DEPENDENCY while it holds a role."""
+    """Delete an instance profile. Fails with DEPENDENCY if it contains a role."""
     aws.call("iam", "delete_instance_profile", InstanceProfileName=name)
 
 
 def delete_role(aws: AwsSession, name: str) -> None:
-    """Removes a role with the policy that :func:`allow_unseal` gave it; DEPENDENCY while a profile holds it."""
+    """Delete a role and its unseal policy. Fails with DEPENDENCY if a profile contains the role."""
     try:
         aws.call("iam", "delete_role_policy", RoleName=name, PolicyName=POLICY)
     except AwsError as error:
-        if error.kind is not ErrorKind.NOT_FOUND:  # a policy that is gone does not say that the role is
+        if error.kind is not ErrorKind.NOT_FOUND:  # the role may exist without the policy
             raise
     aws.call("iam", "delete_role", RoleName=name)

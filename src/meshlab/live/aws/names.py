@@ -1,4 +1,4 @@
-"""A name that resolves inside a VPC: a private zone of Route 53 with one record, at its apex."""
+"""Route 53 private hosted zones with a single A record at the apex."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _OF_EVERY_ZONE = ("NS", "SOA")
 
 @dataclass(frozen=True)
 class PrivateZone:
-    """A private hosted zone. ``name`` has no dot at its end; ``comment`` is all that it can be given as it is made."""
+    """A private hosted zone. `name` has no trailing dot. `comment` is the only metadata settable at creation."""
 
     id: str
     name: str
@@ -23,7 +23,7 @@ class PrivateZone:
 
 @dataclass(frozen=True)
 class Record:
-    """The values of one name and type; an alias has none, and no time to live."""
+    """A record set. An alias record has no values and no TTL."""
 
     name: str
     type: str
@@ -32,15 +32,15 @@ class Record:
 
 
 def private_zones(aws: AwsSession) -> list[PrivateZone]:
-    """The private zones of the account, of all regions, by id."""
+    """Return the account's private zones in all regions, sorted by ID."""
     rows = aws.rows("route53", "list_hosted_zones", "HostedZones")
-    found = (_zone_of(row) for row in rows if row.get("Config", {}).get("PrivateZone"))
-    return sorted(found, key=lambda zone: zone.id)
+    zones = (_zone_of(row) for row in rows if row.get("Config", {}).get("PrivateZone"))
+    return sorted(zones, key=lambda zone: zone.id)
 
 
 def create_zone(aws: AwsSession, name: str, vpc: str, comment: str, *, token: str) -> PrivateZone:
-    """Makes a zone for a VPC. Natural key: name and VPC (EXISTS); a token serves once (TOKEN_SPENT)."""
-    made = aws.call(
+    """Create a private zone. Fails with EXISTS for the same name and VPC, or TOKEN_SPENT for a reused token."""
+    response = aws.call(
         "route53",
         "create_hosted_zone",
         Name=name,
@@ -48,29 +48,29 @@ def create_zone(aws: AwsSession, name: str, vpc: str, comment: str, *, token: st
         CallerReference=token,
         HostedZoneConfig={"Comment": comment, "PrivateZone": True},
     )
-    return _zone_of(made["HostedZone"])
+    return _zone_of(response["HostedZone"])
 
 
 def networks_of(aws: AwsSession, zone: str) -> tuple[str, ...]:
-    """The VPCs in which a zone's names resolve."""
+    """Return the IDs of the VPCs associated with a zone."""
     return tuple(row["VPCId"] for row in aws.call("route53", "get_hosted_zone", Id=zone).get("VPCs", []))
 
 
 def associate_zone(aws: AwsSession, zone: str, vpc: str) -> None:
-    """Lets a zone's names resolve in one more VPC."""
-    named = {"VPCRegion": aws.region, "VPCId": vpc}
-    aws.call("route53", "associate_vpc_with_hosted_zone", HostedZoneId=zone, VPC=named)
+    """Associate a zone with another VPC."""
+    vpc_reference = {"VPCRegion": aws.region, "VPCId": vpc}
+    aws.call("route53", "associate_vpc_with_hosted_zone", HostedZoneId=zone, VPC=vpc_reference)
 
 
 def records(aws: AwsSession, zone: str) -> list[Record]:
-    """What somebody has put into a zone, as far as its first 300 records; those of the apex come first."""
+    """Return a zone's first 300 record sets, apex first, without NS and SOA."""
     rows = aws.call("route53", "list_resource_record_sets", HostedZoneId=zone)["ResourceRecordSets"]
     return [
         Record(
             row["Name"].rstrip("."),
             row["Type"],
             int(row.get("TTL", 0)),
-            tuple(one["Value"] for one in row.get("ResourceRecords", [])),
+            tuple(entry["Value"] for entry in row.get("ResourceRecords", [])),
         )
         for row in rows
         if row["Type"] not in _OF_EVERY_ZONE
@@ -78,28 +78,28 @@ def records(aws: AwsSession, zone: str) -> list[Record]:
 
 
 def point(aws: AwsSession, zone: PrivateZone, addresses: Sequence[str]) -> None:
-    """Makes the zone's own name lead to these IPv4 addresses and no others; may be repeated."""
+    """Set the A record at the zone's apex to exactly these addresses. Idempotent."""
     _change(aws, zone.id, "UPSERT", Record(zone.name, "A", TTL_S, tuple(addresses)))
 
 
 def delete_record(aws: AwsSession, zone: str, record: Record) -> None:
-    """Removes a record, which has to be named exactly as it is."""
+    """Delete a record set, which must match the existing one exactly."""
     _change(aws, zone, "DELETE", record)
 
 
 def delete_zone(aws: AwsSession, zone: str) -> None:
-    """Removes a zone; DEPENDENCY while it has records."""
+    """Delete a zone. Fails with DEPENDENCY if it has records."""
     aws.call("route53", "delete_hosted_zone", Id=zone)
 
 
 def _change(aws: AwsSession, zone: str, action: str, record: Record) -> None:
-    said = {
+    record_set = {
         "Name": record.name,
         "Type": record.type,
         "TTL": record.ttl_s,
         "ResourceRecords": [{"Value": value} for value in record.values],
     }
-    batch = {"Changes": [{"Action": action, "ResourceRecordSet": said}]}
+    batch = {"Changes": [{"Action": action, "ResourceRecordSet": record_set}]}
     aws.call("route53", "change_resource_record_sets", HostedZoneId=zone, ChangeBatch=batch)
 
 

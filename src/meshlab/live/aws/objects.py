@@ -1,4 +1,4 @@
-"""What AWS objects look like here: plain frozen values with the attributes that bring-up reads."""
+"""Immutable records of AWS resources, with the attributes that provisioning needs."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class Subnet:
 
 @dataclass(frozen=True)
 class Gateway:
-    """An internet gateway; ``vpc`` is empty while it is attached to none."""
+    """An internet gateway. `vpc` is empty if it is detached."""
 
     id: str
     vpc: str
@@ -72,7 +72,7 @@ class RouteTable:
 
 @dataclass(frozen=True)
 class GroupRule:
-    """One permission: protocol ``tcp``, ``udp`` or ``-1`` (all), ports from-to, and who.
+    """A security group rule. `protocol` is ``tcp``, ``udp`` or ``-1`` (all).
 
     ``peers`` are IPv4 or IPv6 networks, ids of groups or prefix lists, or ``self`` for the group itself.
     """
@@ -86,7 +86,7 @@ class GroupRule:
 
 @dataclass(frozen=True)
 class SecurityGroup:
-    """A security group with what it lets in and out."""
+    """A security group and its rules."""
 
     id: str
     vpc: str
@@ -108,9 +108,9 @@ class LaunchTemplate:
 
 @dataclass(frozen=True)
 class Instance:
-    """An instance. ``state_reason`` says why it is where it is, when AWS gives a reason.
+    """An EC2 instance.
 
-    ``on_demand`` is False for a spot instance and for one of a reserved block.
+    `state_reason` explains the last state transition. `on_demand` is False for Spot and Capacity Block instances.
     """
 
     id: str
@@ -129,7 +129,7 @@ class Instance:
 
 @dataclass(frozen=True)
 class ScheduledEvent:
-    """Something AWS is going to do to an instance."""
+    """A scheduled event for an instance, such as a reboot or retirement."""
 
     code: str
     description: str
@@ -150,7 +150,7 @@ class InstanceHealth:
 
 @dataclass(frozen=True)
 class Address:
-    """An elastic address; ``association`` is empty while it is associated with nothing."""
+    """An Elastic IP. `association` is empty if it is not in use."""
 
     id: str
     public_ip: str
@@ -170,17 +170,17 @@ class Key:
 
 
 def tags_of(row: Mapping[str, Any]) -> dict[str, str]:
-    """The tags of a described object as a plain mapping, in order of name."""
+    """Return the tags of an API response item as a dict sorted by key."""
     return {
         tag["Key"]: tag["Value"] for tag in sorted(row.get("Tags") or [], key=lambda tag: str(tag["Key"]))
     }
 
 
 def tag_list(tags: Mapping[str, str]) -> list[dict[str, str]]:
-    """Tags in the form of the API."""
+    """Convert tags to the API's list of Key/Value pairs."""
     return [{"Key": key, "Value": value} for key, value in sorted(tags.items())]
 
 
 def tagged(kind: str, tags: Mapping[str, str]) -> list[dict[str, Any]]:
-    """A TagSpecifications list for one kind of object."""
+    """Return the TagSpecifications for one resource type."""
     return [{"ResourceType": kind, "Tags": tag_list(tags)}]

@@ -1,8 +1,9 @@
-"""One text in the account that is written only by who has read its latest version (Systems Manager's Parameter Store).
+"""Compare-and-swap on a string in SSM Parameter Store.
 
-It needs no table and no bucket, and a standard parameter costs nothing. AWS refuses no write but a second first one; it
-numbers them, though. So each version begins with the number that its writer expected, and one that got another is void:
-of all who have read the same version, just one counts. Source: the API reference of `PutParameter`.
+A standard parameter is free and needs no table or bucket. Parameter Store has conditional creation and version
+numbers, but no conditional update. Each value therefore starts with the version that its writer expected, and
+is ignored if it was assigned another. Only one of several concurrent writers succeeds. Source: the API
+reference of `PutParameter`.
 """
 
 from __future__ import annotations
@@ -13,16 +14,16 @@ from meshlab.model import LiveError
 
 
 class Foreign(LiveError):
-    """The parameter holds what somebody else has put there."""
+    """The parameter has a value that meshlab did not write."""
 
 
 def read(aws: AwsSession, name: str) -> tuple[str, int]:
-    """The latest text of a parameter that counts, and the latest version of all; nothing and 0 where there is none.
+    """Return the latest valid text and the latest version number, or ("", 0) if the parameter is missing.
 
     Raises
     ------
-    Foreign
-        It was not written by `write`.
+    ForeignParameterError
+        The value was not written by `write`.
     """
     value, latest = _got(aws, name)
     version = latest
@@ -37,7 +38,7 @@ def read(aws: AwsSession, name: str) -> tuple[str, int]:
 
 
 def write(aws: AwsSession, name: str, text: str, version: int) -> bool:
-    """Writes the version after the one that was read; False, and it is void, where somebody else has written that."""
+    """Write the successor of `version`. Return False if another writer was first, which voids this write."""
     value = f"{version + 1} {text}"
     try:
         written = aws.call(
@@ -51,15 +52,15 @@ def write(aws: AwsSession, name: str, text: str, version: int) -> bool:
 
 
 def delete(aws: AwsSession, name: str) -> None:
-    """Takes a parameter away, with all its versions. AWS asks for 30 s before its name is used again."""
+    """Delete a parameter and all its versions. AWS advises waiting 30 s before reusing the name."""
     aws.call("ssm", "delete_parameter", Name=name)
 
 
 def _got(aws: AwsSession, name: str) -> tuple[str, int]:
     try:
-        found = aws.call("ssm", "get_parameter", Name=name)["Parameter"]
+        parameter = aws.call("ssm", "get_parameter", Name=name)["Parameter"]
     except AwsError as error:
         if error.kind is ErrorKind.NOT_FOUND:
             return "", 0
         raise
-    return str(found["Value"]), int(found["Version"])
+    return str(parameter["Value"]), int(parameter["Version"])

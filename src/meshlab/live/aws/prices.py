@@ -16,7 +16,7 @@ from meshlab.planning.cost.line import EBS, paid_at, region_of
 from meshlab.planning.tables import Row, priced_in
 
 PRICING_REGION = "us-east-1"
-"""The Pricing API answers in a few regions only; it knows the prices of all [AWS Price List Query API]."""
+"""One of the few regions with a Pricing API endpoint. It serves all regions' prices [AWS Price List Query API]."""
 
 
 class NoPrice(LiveError):
@@ -37,40 +37,40 @@ def design_prices(session: AwsSession, topology: Topology) -> tuple[dict[str, Ro
         for m in machines
         for item in (m.instance_type, *(disk.medium for disk in m.disks if disk.medium in EBS))
     }
-    found = {}
+    prices = {}
     notes = []
     for region, item in sorted(pair for pair in items if all(pair)):
         kinds, volumes = ([], [item]) if item in EBS else ([item], [])
         try:
-            found[priced_in(item, region)] = live_prices(session, region, kinds, volumes)[item]
+            prices[priced_in(item, region)] = live_prices(session, region, kinds, volumes)[item]
         except NoPrice:
             notes.append(f"the AWS Pricing API has no single price for {item} in {region}")
-    return found, tuple(notes)
+    return prices, tuple(notes)
 
 
 def live_prices(
     session: AwsSession, region: str, instance_types: Iterable[str], volumes: Iterable[str] = ("gp3",)
 ) -> dict[str, Row]:
-    """Gives on-demand prices (Linux, shared tenancy) and those of EBS storage, keyed like ``data/prices.csv``.
+    """Fetch On-Demand (Linux, shared tenancy) and EBS storage prices, keyed like ``data/prices.csv``.
 
     Parameters
     ----------
     session
-        A session in `PRICING_REGION`; it needs pricing:GetProducts.
+        A session in `PRICING_REGION` with the pricing:GetProducts permission.
     region
-        Whose prices.
+        The region to price.
     volumes
-        Kinds of EBS volumes; what io2 takes for its IOPS has tiers and stays the table's.
+        EBS volume types. The tiered IOPS price of io2 is not fetched.
 
     Raises
     ------
     AwsError
-        The API refused or could not be reached.
+        The API call failed.
     LiveError
-        The API knows no price, or more than one, for what was asked.
+        An item does not have exactly one price.
     """
     today = datetime.now(UTC).date().isoformat()
-    found: dict[str, Row] = {}
+    prices: dict[str, Row] = {}
     for kind in sorted(set(instance_types)):
         filters = {
             "instanceType": kind,
@@ -80,12 +80,12 @@ def live_prices(
             "preInstalledSw": "NA",
             "capacitystatus": "Used",
         }
-        found[kind] = _one(session, "AmazonEC2", filters, "USD/h", f"AWS Pricing API, {region}, {today} [S]")
+        prices[kind] = _one(session, "AmazonEC2", filters, "USD/h", f"AWS Pricing API, {region}, {today} [S]")
     for kind in sorted(set(volumes)):
         storage = {"regionCode": region, "productFamily": "Storage", "volumeApiName": kind}
         source = f"AWS Pricing API, {region}, {today} [S]"
-        found[kind] = _one(session, "AmazonEC2", storage, "USD/GB-month", source)
-    return found
+        prices[kind] = _one(session, "AmazonEC2", storage, "USD/GB-month", source)
+    return prices
 
 
 def _one(session: AwsSession, service: str, filters: dict[str, str], unit: str, source: str) -> Row:
@@ -93,9 +93,9 @@ def _one(session: AwsSession, service: str, filters: dict[str, str], unit: str, 
     listed = session.rows("pricing", "get_products", "PriceList", ServiceCode=service, Filters=rows)
     prices = {price for text in listed for price in _on_demand(json.loads(str(text))) if price > 0}
     if len(prices) != 1:
-        asked = ", ".join(f"{name} {value}" for name, value in filters.items())
-        known = "no price" if not prices else f"{len(prices)} different prices"
-        raise NoPrice(f"the AWS Pricing API returned {known} for {asked}")
+        query = ", ".join(f"{name} {value}" for name, value in filters.items())
+        result = "no price" if not prices else f"{len(prices)} different prices"
+        raise NoPrice(f"the AWS Pricing API returned {result} for {query}")
     price = prices.pop()
     return Row(price, price, price, unit, source)
 

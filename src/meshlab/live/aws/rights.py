@@ -1,4 +1,4 @@
-"""What the credentials may not do, asked of IAM's simulator: for the calls that have no dry run."""
+"""Check permissions with the IAM policy simulator, for calls that have no dry run."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from meshlab.live.aws.session import AwsSession, Identity
 
 
 def principal(aws: AwsSession, identity: Identity) -> str:
-    """The user or role whose policies count; empty for the root user and federated ones, which IAM cannot simulate.
+    """Return the caller's user or role ARN. Empty for root and federated users, which IAM cannot simulate.
 
     Raises
     ------
     AwsError
-        DENIED where a role may not read itself: its session does not name its path.
+        DENIED without iam:GetRole, which is needed because a session ARN omits the role's path.
     """
     kind, _, name = identity.arn.split(":", 5)[5].partition("/")
     if kind == "assumed-role":
@@ -46,14 +46,16 @@ def simulate(
         {"ContextKeyName": key, "ContextKeyValues": [value], "ContextKeyType": "string"}
         for key, value in context.items()
     ]
-    answers: dict[str, bool | None] = dict.fromkeys(actions, False)
+    results: dict[str, bool | None] = dict.fromkeys(actions, False)
     for resource in resources:
-        if pending := [action for action, allowed in answers.items() if not allowed]:
-            found = _decisions(
+        if pending := [action for action, allowed in results.items() if not allowed]:
+            decisions = _decisions(
                 aws, pending, unrelated, PolicySourceArn=who, ResourceArns=[resource], ContextEntries=entries
             )
-            answers |= {action: found.get(action) for action in pending if found.get(action) is not False}
-    return answers
+            results |= {
+                action: decisions.get(action) for action in pending if decisions.get(action) is not False
+            }
+    return results
 
 
 def _decisions(
@@ -75,8 +77,13 @@ def _decisions(
     decided = {}
     for row in rows:
         specific = row.get("ResourceSpecificResults", ())
-        missing = {key.lower() for one in (row, *specific) for key in one.get("MissingContextValues", ())}
-        allowed = "allowed" in (row["EvalDecision"], *(one.get("EvalResourceDecision") for one in specific))
+        missing = {
+            key.lower() for result in (row, *specific) for key in result.get("MissingContextValues", ())
+        }
+        allowed = "allowed" in (
+            row["EvalDecision"],
+            *(result.get("EvalResourceDecision") for result in specific),
+        )
         by_organization = row.get("OrganizationsDecisionDetail", {}).get("AllowedByOrganizations", True)
         if by_organization and (allowed or missing <= ignored):
             decided[row["EvalActionName"]] = allowed
@@ -84,5 +91,5 @@ def _decisions(
 
 
 def may_not_ask(error: AwsError) -> bool:
-    """Whether an error of these calls says only that IAM will not tell."""
+    """Return whether an error means only that the permissions cannot be simulated."""
     return error.kind in (ErrorKind.DENIED, ErrorKind.NOT_FOUND, ErrorKind.INVALID)

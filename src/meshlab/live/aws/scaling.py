@@ -49,7 +49,7 @@ class ScalingGroup:
     @property
     def pending(self) -> set[str]:
         """The members that are still being attached or launched."""
-        return {one for one, state in self.members.items() if state.startswith("Pending")}
+        return {instance_id for instance_id, state in self.members.items() if state.startswith("Pending")}
 
 
 def groups_tagged(aws: AwsSession, key: str, value: str) -> list[ScalingGroup]:
@@ -63,8 +63,8 @@ def groups_tagged(aws: AwsSession, key: str, value: str) -> list[ScalingGroup]:
             desired=row["DesiredCapacity"],
             template=row.get("LaunchTemplate", {}).get("LaunchTemplateId", ""),
             subnets=row.get("VPCZoneIdentifier", ""),
-            suspended=frozenset(one["ProcessName"] for one in row.get("SuspendedProcesses", ())),
-            members={one["InstanceId"]: one["LifecycleState"] for one in row.get("Instances", ())},
+            suspended=frozenset(entry["ProcessName"] for entry in row.get("SuspendedProcesses", ())),
+            members={entry["InstanceId"]: entry["LifecycleState"] for entry in row.get("Instances", ())},
             deleting=bool(row.get("Status")),
             tags=tags_of(row),
             arn=row["AutoScalingGroupARN"],
@@ -78,8 +78,10 @@ def groups_tagged(aws: AwsSession, key: str, value: str) -> list[ScalingGroup]:
 
 def create(aws: AwsSession, name: str, template: str, subnet: str, tags: Mapping[str, str]) -> None:
     """Create an empty group. The name is a natural key (EXISTS)."""
-    own = [{**tag, "PropagateAtLaunch": False} for tag in tag_list(tags)]
-    aws.call("autoscaling", "create_auto_scaling_group", Tags=own, **_settings(name, template, subnet, 0))
+    group_tags = [{**tag, "PropagateAtLaunch": False} for tag in tag_list(tags)]
+    aws.call(
+        "autoscaling", "create_auto_scaling_group", Tags=group_tags, **_settings(name, template, subnet, 0)
+    )
 
 
 def update(aws: AwsSession, name: str, template: str, subnet: str, desired: int | None) -> None:
@@ -103,7 +105,7 @@ def _settings(name: str, template: str, subnet: str, desired: int | None) -> dic
 
 
 def suspend(aws: AwsSession, name: str, processes: Iterable[str] = SUSPENDED) -> None:
-    """Suspend scaling processes; may be repeated."""
+    """Suspend scaling processes. Idempotent."""
     aws.call("autoscaling", "suspend_processes", AutoScalingGroupName=name, ScalingProcesses=list(processes))
 
 

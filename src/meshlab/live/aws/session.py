@@ -1,4 +1,4 @@
-"""The one place where boto3 clients are made and called."""
+"""Create boto3 clients and send all AWS calls, with safe retries and classified errors."""
 
 from __future__ import annotations
 
@@ -47,14 +47,14 @@ _SESSION_LOCKS: WeakKeyDictionary[Any, threading.Lock] = WeakKeyDictionary()
 
 
 class NotLoopback(LiveError):
-    """An endpoint was given that is not on this machine."""
+    """A custom AWS endpoint is not a loopback address."""
 
     exit_code = 2
 
 
 @dataclass(frozen=True)
 class Identity:
-    """Whose account it is: shown to the user before anything is made in it."""
+    """The account and principal, shown to the user before any resource is created."""
 
     account: str
     arn: str
@@ -63,7 +63,7 @@ class Identity:
 
 @dataclass(frozen=True)
 class Exchange:
-    """One finished call, for journals. ``code`` is "ok" or the error code; there are no parameters in it."""
+    """A completed call for the journal, without its parameters. `code` is "ok" or the error code."""
 
     operation: str
     request_id: str
@@ -83,27 +83,27 @@ def _is_loopback(url: str) -> bool:
 
 
 class AwsSession:
-    """Clients of one region of one account, and the calls made through them.
+    """The AWS clients for one account and region.
 
     Parameters
     ----------
     endpoint_url
-        The embedded cluster's cloud; must be on a loopback address. With it only ``credentials`` or dummy ones are
-        used: no environment variable, file, profile, proxy or instance role is ever read.
+        The loopback URL of the AWS emulator. If set, only `credentials` or dummy keys are used. Environment
+        variables, config files, profiles, proxies and instance roles are ignored.
     profile, credentials
-        How to sign; at most one of them.
+        Mutually exclusive sources of credentials.
     bound
-        The user's clients. If given, only their boto3 Session is used, and every call fails if they have none.
+        The user's clients. If set, only their boto3 Session is used, and every call fails without one.
     attempts
-        How many times botocore sends a request that is safe to repeat.
+        botocore's maximum attempts for an idempotent request.
     settle_s
-        How long a call waits, repeating itself, for an object that was just made and is not visible yet.
+        How long to retry while a newly created resource is not yet visible.
     patience_s
-        How long a throttled call backs off before it gives up.
+        How long to retry a throttled call.
     on_call
-        Told of every finished call.
+        Called after each attempt.
     clock, sleep
-        Monotonic seconds, and how to wait for some.
+        The monotonic clock and the sleep function.
     """
 
     def __init__(
@@ -151,7 +151,7 @@ class AwsSession:
     def to(
         cls, target: Target, on_call: Callable[[Exchange], None] | None = None, *, attempts: int = 5
     ) -> AwsSession:
-        """The session for a target: the real AWS, or the embedded cluster's."""
+        """Create a session for a target's real or emulated AWS account."""
         return cls(
             target.region,
             endpoint_url=target.aws_endpoint or None,
@@ -167,7 +167,7 @@ class AwsSession:
 
     @property
     def emulated(self) -> bool:
-        """Whether this is the embedded cluster's cloud."""
+        """Whether the session uses the AWS emulator."""
         return self.endpoint_url is not None
 
     @property
@@ -190,7 +190,7 @@ class AwsSession:
         return f"AwsSession({self.region!r}, {self.endpoint_url or 'AWS'})"
 
     def client(self, name: str, *, repeat: bool = True) -> Any:
-        """The boto3 client of a service; ``repeat=False`` gives one that never sends a request twice by itself."""
+        """Return the cached boto3 client for a service. ``repeat=False`` disables its retries."""
         with self._lock:
             key = (name, repeat)
             if key not in self._clients:
@@ -198,7 +198,7 @@ class AwsSession:
             return self._clients[key]
 
     def close(self) -> None:
-        """Closes every connection."""
+        """Close all clients."""
         with self._lock:
             for client in self._clients.values():
                 client.close()
@@ -243,19 +243,19 @@ class AwsSession:
             import boto3
 
             if self.emulated:
-                given = self._credentials or NOBODY
+                credentials = self._credentials or NOBODY
                 self._boto = boto3.Session(
                     botocore_session=_deaf_session(),
-                    aws_access_key_id=given.access_key,
-                    aws_secret_access_key=given.secret_key.reveal(),
+                    aws_access_key_id=credentials.access_key,
+                    aws_secret_access_key=credentials.secret_key.reveal(),
                     region_name=self.region,
                 )
             elif self._credentials is not None:
-                given = self._credentials
+                credentials = self._credentials
                 self._boto = boto3.Session(
-                    aws_access_key_id=given.access_key,
-                    aws_secret_access_key=given.secret_key.reveal(),
-                    aws_session_token=given.token.reveal() if given.token else None,
+                    aws_access_key_id=credentials.access_key,
+                    aws_secret_access_key=credentials.secret_key.reveal(),
+                    aws_session_token=credentials.token.reveal() if credentials.token else None,
                     region_name=self.region,
                 )
             else:
@@ -268,13 +268,13 @@ class AwsSession:
         return self._boto
 
     def identity(self) -> Identity:
-        """Whose account this session works in."""
-        answer = self.call("sts", "get_caller_identity")
-        return Identity(answer["Account"], answer["Arn"], self.emulated)
+        """Return the caller's identity from STS."""
+        response = self.call("sts", "get_caller_identity")
+        return Identity(response["Account"], response["Arn"], self.emulated)
 
     @contextmanager
     def one_look(self) -> Iterator[None]:
-        """Takes all reads in the block as one look: the same question is put to AWS once."""
+        """Cache read calls within the block, so that each distinct request is sent once."""
         before, self._reads = self._reads, Once()
         try:
             yield
@@ -282,22 +282,22 @@ class AwsSession:
             self._reads = before
 
     def look_anew(self) -> None:
-        """Forgets the answers of this look so far."""
+        """Discard the responses stored by `cache_reads`."""
         if self._reads is not None:
             self._reads = Once()
 
     def expect(self, *names: str) -> None:
-        """Says that these objects exist although they may not be visible yet (known from a journal, say)."""
+        """Mark resources as recently created, so that NotFound errors for them are retried."""
         for name in names:
             self._fresh[name] = self._clock()
 
     def allowed(self, service: str, operation: str, **params: Any) -> bool:
-        """Whether the credentials may make this call, asked by DryRun: it changes nothing and checks no capacity.
+        """Check permission for a call with DryRun, which changes nothing and does not check capacity.
 
         Raises
         ------
         AwsError
-            The answer was neither yes nor no.
+            The dry run was inconclusive.
         """
         try:
             self.call(service, operation, DryRun=True, **params)
@@ -315,11 +315,11 @@ class AwsSession:
         )
 
     def rows(self, service: str, operation: str, key: str, **params: Any) -> list[dict[str, Any]]:
-        """Every row of a listing, page after page."""
+        """Return the items under `key` from all pages of a listing."""
         return list(self.each_row(service, operation, key, **params))
 
     def each_row(self, service: str, operation: str, key: str, **params: Any) -> Iterator[dict[str, Any]]:
-        """Every row of a listing as it comes: who has enough stops, and the next page is not asked for."""
+        """Yield the items of a listing, fetching pages on demand."""
         token_in, token_out = {
             "resourcegroupstaggingapi": ("PaginationToken", "PaginationToken"),
             "iam": ("Marker", "Marker"),
@@ -327,26 +327,26 @@ class AwsSession:
             "route53": ("Marker", "NextMarker"),
         }.get(service, ("NextToken", "NextToken"))
         while True:
-            answer = self.call(service, operation, **params)
-            yield from answer.get(key, [])
-            token = answer.get(token_out)
+            response = self.call(service, operation, **params)
+            yield from response.get(key, [])
+            token = response.get(token_out)
             if not token:
                 return
             params = {**params, token_in: token}
 
     def call(self, service: str, operation: str, **params: Any) -> dict[str, Any]:
-        """Makes one call (names as in boto3: ``call("ec2", "create_vpc", CidrBlock=…)``) and gives its answer.
+        """Call an operation by its boto3 name, as in ``call("ec2", "create_vpc", CidrBlock=…)``.
 
-        A call is repeated by itself only when that cannot make a second object: reads, calls that carry a client
-        token, calls that were throttled, and calls that do not see an object made a moment ago. A create without a
-        token whose reply is lost raises UNKNOWN_OUTCOME at once.
+        A call is retried only if that cannot create a duplicate: reads, calls with a client token, throttled
+        calls, and calls that fail on a resource that is not yet visible. Any other lost response raises
+        UNKNOWN_OUTCOME.
 
         Raises
         ------
         AwsError
-            With its kind: what to do next.
+            The call failed.
         ValueError
-            The operation takes a client token and none was given: one made up by the SDK would not survive a restart.
+            The client token is missing. One generated by the SDK would not survive a restart.
         """
         reads = self._reads
         if reads is None or not operation.startswith(_READS):
@@ -359,29 +359,28 @@ class AwsSession:
         client = self.client(service, repeat=operation.startswith(_READS) or "ClientToken" in params)
         _require_token(client, operation, params)
         began = self._clock()
-        pause = 0.1
+        backoff_s = 0.1
         while True:
             started = self._clock()
             try:
-                answer = self._once(client, f"{service}.{operation}", params)
+                response = self._once(client, f"{service}.{operation}", params)
             except AwsError as error:
                 self._report(f"{service}.{operation}", error.request_id, params, error.code, started)
-                patience = self._patience_for(error)
-                if self._clock() - began + pause > patience:
+                timeout_s = self._patience_for(error)
+                if self._clock() - began + backoff_s > timeout_s:
                     raise
-                self._sleep(pause * (0.5 + self._random.random() / 2))
-                pause = min(pause * 2, 5.0 if error.kind is ErrorKind.THROTTLED else 0.5)
+                self._sleep(backoff_s * (0.5 + self._random.random() / 2))
+                backoff_s = min(backoff_s * 2, 5.0 if error.kind is ErrorKind.THROTTLED else 0.5)
                 continue
-            metadata = answer.pop("ResponseMetadata", {})
+            metadata = response.pop("ResponseMetadata", {})
             self._report(f"{service}.{operation}", metadata.get("RequestId", ""), params, "ok", started)
-            self.expect(*_new_names(operation, params, answer))
+            self.expect(*_new_names(operation, params, response))
             if service != "ec2" and operation.startswith("delete_"):
                 for name in _names(params):
                     self._fresh.pop(name, None)
-            return dict(answer)
+            return dict(response)
 
     def _patience_for(self, error: AwsError) -> float:
-        """How many seconds a call is repeated after this error."""
         if error.kind is ErrorKind.THROTTLED:
             return self._patience_s
         if error.kind is ErrorKind.LAGGING:
@@ -401,13 +400,13 @@ class AwsSession:
 
         read = operation.partition(".")[2].startswith(_READS)
         try:
-            answer: dict[str, Any] = getattr(client, operation.partition(".")[2])(**params)
-            return answer
+            response: dict[str, Any] = getattr(client, operation.partition(".")[2])(**params)
+            return response
         except exceptions.ClientError as error:
             details, metadata = error.response.get("Error", {}), error.response.get("ResponseMetadata", {})
             code, message = str(details.get("Code", "")), str(details.get("Message", ""))
             kind = classify(code, message, int(metadata.get("HTTPStatusCode", 0)))
-            # Rights that go by tags are refused on what cannot be seen yet.
+            # Tag-based policies deny access to a resource that is not yet visible.
             unseen = kind is ErrorKind.NOT_FOUND or code == "UnauthorizedOperation"
             if unseen and self._names_fresh(operation, params):
                 kind = ErrorKind.LAGGING
@@ -439,14 +438,14 @@ class AwsSession:
 
 @cache
 def _models() -> Any:
-    """The loader of botocore's service models, which takes most of the time of making a client; shared."""
+    """Return a shared service model loader, because loading dominates the cost of creating a client."""
     from botocore.loaders import Loader
 
     return Loader()
 
 
 def _deaf_session() -> Any:
-    """A botocore session that hears nothing from outside: no profile, no file, no credential provider."""
+    """Create a botocore session that ignores profiles, config files and credential providers."""
     from botocore.credentials import CredentialResolver
     from botocore.session import Session
 

@@ -1,4 +1,4 @@
-"""Finding what carries our tags, and the proof that nothing of a cluster is left."""
+"""Find AWS resources by tag or ID, and verify that a destroyed cluster left none behind."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ _KINDS = {
 
 
 def find_by_tag(aws: AwsSession, kind: str, tags: Mapping[str, str]) -> list[Any]:
-    """The objects of a kind that carry all these tags, by id (the probe of creates without token or natural key).
+    """Return the resources of a kind that have all of `tags`, sorted by ID.
 
     Kinds are named as EC2's resource types: vpc, subnet, internet-gateway, route-table, security-group,
     launch-template, elastic-ip, volume, network-interface, instance. Terminated instances are left out.
@@ -61,13 +61,13 @@ def find_by_tag(aws: AwsSession, kind: str, tags: Mapping[str, str]) -> list[Any
 
 
 def find_by(aws: AwsSession, kind: str, **filters: str) -> list[Any]:
-    """The objects of a kind under EC2's own filters (``vpc_id="…"`` is the filter vpc-id), by id."""
+    """Return the resources that match EC2 filters, sorted by ID. `vpc_id` stands for the filter ``vpc-id``."""
     chosen = [{"Name": k.replace("_", "-"), "Values": [v]} for k, v in sorted(filters.items())]
     return _described(aws, kind, chosen)
 
 
 def read(aws: AwsSession, kind: str, object_id: str) -> Any:
-    """One object by its id; None when it is not there, or not visible."""
+    """Return a resource by ID, or None if it is missing or not yet visible."""
     id_filter = {
         "vpc": "vpc_id",
         "subnet": "subnet_id",
@@ -95,43 +95,41 @@ _PREFIXES = {
     "eipalloc": ("elastic-ip", "allocation-id"),
     "i": ("instance", "instance-id"),
 }
-"""How the ids of a kind begin, and the filter that takes them."""
+"""The resource kind and filter name for each ID prefix."""
 FILTER_VALUES = 200
-"""The most that EC2 takes in one request."""
+"""EC2's limit per request."""
 
 
 def existing(aws: AwsSession, ids: Iterable[str]) -> list[str]:
-    """Which of these objects are there, whatever tags they carry; ids of other kinds are left out."""
-    wanted: dict[str, list[str]] = {}
-    for one in sorted(ids):
-        wanted.setdefault(one.rpartition("-")[0], []).append(one)
-    return [
-        thing.id
-        for prefix, (kind, name) in _PREFIXES.items()
-        if prefix in wanted
-        for first in range(0, len(wanted[prefix]), FILTER_VALUES)
-        for thing in _described(
-            aws, kind, [{"Name": name, "Values": wanted[prefix][first : first + FILTER_VALUES]}]
-        )
-    ]
+    """Return the IDs that exist, regardless of tags. IDs of unsupported kinds are omitted."""
+    ids_by_prefix: dict[str, list[str]] = {}
+    for resource_id in sorted(ids):
+        ids_by_prefix.setdefault(resource_id.rpartition("-")[0], []).append(resource_id)
+    existing_ids: list[str] = []
+    for prefix, (kind, filter_name) in _PREFIXES.items():
+        candidates = ids_by_prefix.get(prefix, [])
+        for start in range(0, len(candidates), FILTER_VALUES):
+            filters = [{"Name": filter_name, "Values": candidates[start : start + FILTER_VALUES]}]
+            existing_ids += [resource.id for resource in _described(aws, kind, filters)]
+    return existing_ids
 
 
 def _described(aws: AwsSession, kind: str, filters: list[dict[str, Any]]) -> list[Any]:
     if kind not in _KINDS:
         raise ValueError(f"unknown kind {kind!r} of AWS resource; one of {', '.join(sorted(_KINDS))}")
-    how = _KINDS[kind]
-    rows = aws.rows("ec2", how.operation, how.key, **({"Filters": filters} if filters else {}))
+    call = _KINDS[kind]
+    rows = aws.rows("ec2", call.operation, call.key, **({"Filters": filters} if filters else {}))
     if kind == "instance":
         rows = [row for reservation in rows for row in reservation["Instances"]]
         rows = [row for row in rows if row["State"]["Name"] != "terminated"]
-    return [how.read(row) for row in sorted(rows, key=lambda row: str(row[how.id_key]))]
+    return [call.read(row) for row in sorted(rows, key=lambda row: str(row[call.id_key]))]
 
 
 @dataclass(frozen=True)
 class Leftovers:
-    """What a destroy left behind. Empty (false) is the proof; both lists are printed in the report.
+    """The resources that remain after a destroy. False if there are none.
 
-    ``pending_keys`` are KMS keys that are on their way out: no leftover, but named because they still exist.
+    `pending_keys` are KMS keys scheduled for deletion. They are reported but do not count as leftovers.
     """
 
     resources: tuple[str, ...]
@@ -151,11 +149,11 @@ def _ids(aws: AwsSession, kind: str, tags: Mapping[str, str]) -> set[str]:
 def leftovers(
     aws: AwsSession, tag: tuple[str, str], *, vpcs: Sequence[str] = (), roles: Sequence[str] = ()
 ) -> Leftovers:
-    """What still carries a cluster's tag, and which network interfaces are still in its VPCs.
+    """Find resources that still have the cluster's tag, and network interfaces in its VPCs.
 
-    Two reads that do not depend on each other: the tagging API over all services, and EC2 by VPC (things that
-    Kubernetes made carry no tag of ours). IAM is not in the tagging API: roles and instance profiles of the given
-    names are read themselves. The tagging API goes on listing what was deleted a while ago, so EC2 is asked for each.
+    Interfaces are listed by VPC, because resources created by Kubernetes lack the tag. Roles and instance
+    profiles are read by name, because the tagging API omits IAM. That API also lists recently deleted
+    resources, so its results are confirmed with EC2.
     """
     name, value = tag
     rows = aws.rows(
@@ -166,23 +164,27 @@ def leftovers(
     )
     arns = sorted(row["ResourceARN"] for row in rows)
     kinds = {arn.split(":", 5)[5].partition("/")[0] for arn in arns if ":ec2:" in arn} & set(_KINDS)
-    there = {kind: _ids(aws, kind, {name: value}) for kind in sorted(kinds)}
+    existing_ids = {kind: _ids(aws, kind, {name: value}) for kind in sorted(kinds)}
     resources = []
     pending = []
     for arn in arns:
         kind, _, object_id = arn.split(":", 5)[5].partition("/")
-        if ":ec2:" in arn and object_id not in there.get(kind, {object_id}):
+        if ":ec2:" in arn and object_id not in existing_ids.get(kind, {object_id}):
             continue
         if ":kms:" in arn:
-            found = keys.key(aws, object_id)
-            if found is None:
+            kms_key = keys.key(aws, object_id)
+            if kms_key is None:
                 continue
-            if found.state == "PendingDeletion":
+            if kms_key.state == "PendingDeletion":
                 pending.append(arn)
                 continue
         resources.append(arn)
     interfaces = [
         row["NetworkInterfaceId"] for vpc in vpcs for row in find_by(aws, "network-interface", vpc_id=vpc)
     ]
-    left = [r for r in roles if keys.role_exists(aws, r) or keys.roles_in_profile(aws, r) is not None]
-    return Leftovers(tuple(resources), tuple(sorted(interfaces)), tuple(sorted(left)), tuple(pending))
+    remaining_roles = [
+        r for r in roles if keys.role_exists(aws, r) or keys.roles_in_profile(aws, r) is not None
+    ]
+    return Leftovers(
+        tuple(resources), tuple(sorted(interfaces)), tuple(sorted(remaining_roles)), tuple(pending)
+    )

@@ -1,4 +1,4 @@
-"""What AWS remembers of a time: who changed what, what groups of instances did by themselves, how instances are."""
+"""Read incident evidence from AWS: CloudTrail events, Auto Scaling activities and instance status."""
 
 from __future__ import annotations
 
@@ -10,34 +10,34 @@ from typing import Any
 from meshlab.live.aws.session import AwsSession
 
 FILTER_VALUES = 200
-"""Values that one filter of EC2 takes (its API reference, `Filter`)."""
+"""The limit per filter (EC2 API reference, `Filter`)."""
 _GLOBAL_SOURCES = ("iam.amazonaws.com", "route53.amazonaws.com")
 _FINISHED = ("Successful", "Failed", "Cancelled")
 
 
 def reservations(aws: AwsSession, addresses: Iterable[str], tags: dict[str, str]) -> list[dict[str, Any]]:
-    """Every reservation with an instance with these tags, or of one of these private addresses in the same network.
+    """Return the reservations of instances that have the tags, or one of the addresses in the same VPC.
 
-    An instance that was terminated has no address any more, and its tags for about an hour. Other networks of a region
-    may have the same addresses; all are looked at where nothing has the tags.
+    A terminated instance loses its address but keeps its tags for about an hour. Other VPCs may reuse the
+    addresses, so they are searched only if no instance has the tags.
     """
 
-    def asked(*filters: dict[str, Any]) -> list[dict[str, Any]]:
+    def describe(*filters: dict[str, Any]) -> list[dict[str, Any]]:
         return aws.rows("ec2", "describe_instances", "Reservations", Filters=list(filters))
 
-    rows = asked(*({"Name": f"tag:{name}", "Values": [value]} for name, value in sorted(tags.items())))
-    networks = {one["VpcId"] for row in rows for one in row["Instances"] if one.get("VpcId")}
-    within = [{"Name": "vpc-id", "Values": sorted(networks)}] if networks else []
+    rows = describe(*({"Name": f"tag:{name}", "Values": [value]} for name, value in sorted(tags.items())))
+    networks = {instance["VpcId"] for row in rows for instance in row["Instances"] if instance.get("VpcId")}
+    vpc_filters = [{"Name": "vpc-id", "Values": sorted(networks)}] if networks else []
     wanted = sorted(addresses)
     for first in range(0, len(wanted), FILTER_VALUES):
-        some = wanted[first : first + FILTER_VALUES]
-        rows += asked({"Name": "private-ip-address", "Values": some}, *within)
-    found = {row["ReservationId"]: row for row in rows}
-    return [found[name] for name in sorted(found)]
+        batch = wanted[first : first + FILTER_VALUES]
+        rows += describe({"Name": "private-ip-address", "Values": batch}, *vpc_filters)
+    rows_by_id = {row["ReservationId"]: row for row in rows}
+    return [rows_by_id[name] for name in sorted(rows_by_id)]
 
 
 def statuses(aws: AwsSession, ids: Iterable[str]) -> list[dict[str, Any]]:
-    """The status checks of instances, and what is planned for them."""
+    """Return the status checks and scheduled events of instances."""
     return aws.rows(
         "ec2",
         "describe_instance_status",

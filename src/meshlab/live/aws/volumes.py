@@ -1,4 +1,4 @@
-"""The disk of an instance: what it is, and how it becomes another while it is in use."""
+"""Read an instance's EBS root volume and modify it while in use."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from typing import Any
 from meshlab.live.aws.session import AwsSession
 
 INCLUDED = {"iops": 3000, "throughput": 125}
-"""What a gp3 volume comes with, in IOPS and MiB/s (EC2 user guide, General Purpose SSD volumes)."""
+"""Baseline IOPS and MiB/s (EC2 user guide, General Purpose SSD volumes)."""
 
 
 @dataclass(frozen=True)
 class Volume:
-    """An EBS volume: its size in GiB, its type, and what it may do in IOPS and MiB/s (0 where the type has no say)."""
+    """An EBS volume's size, type, IOPS and throughput in MiB/s. 0 means not configurable for the type."""
 
     gib: int = 50
     type: str = "gp3"
@@ -23,48 +23,50 @@ class Volume:
 
     @property
     def bought(self) -> dict[str, int]:
-        """The IOPS and throughput that must be asked for, because its type does not come with them."""
-        comes = Volume.of(self.gib, self.type, 0, 0)
-        return {key: may for key in INCLUDED if (may := getattr(self, key)) not in (0, getattr(comes, key))}
+        """The IOPS and throughput settings that differ from the type's baseline."""
+        baseline = Volume.of(self.gib, self.type, 0, 0)
+        return {
+            key: value for key in INCLUDED if (value := getattr(self, key)) not in (0, getattr(baseline, key))
+        }
 
     def changes(self, wanted: Volume) -> dict[str, int | str]:
-        """Gives what has to become another value; a volume never shrinks, so one that is larger is good."""
-        named = {field.name: getattr(wanted, field.name) for field in fields(self)}
+        """Return the fields to modify to match `wanted`. A smaller size is ignored, as volumes cannot shrink."""
+        desired = {field.name: getattr(wanted, field.name) for field in fields(self)}
         return {
             name: value
-            for name, value in named.items()
+            for name, value in desired.items()
             if value != getattr(self, name) and not (name == "gib" and value < self.gib)
         }
 
     @classmethod
     def of(cls, gib: int, kind: str, iops: int, throughput: int) -> Volume:
-        """Gives a volume as it comes where nothing else is said: ``iops`` or ``throughput`` of 0."""
+        """Create a volume, replacing an `iops` or `throughput` of 0 with the type's baseline."""
         included = INCLUDED if kind == "gp3" else dict.fromkeys(INCLUDED, 0)
         return cls(gib, kind, iops or included["iops"], throughput or included["throughput"])
 
 
 def root_volume(aws: AwsSession, instance_id: str) -> tuple[str, Volume] | None:
-    """Gives the id of an instance's first volume, and what it is; None while it has none."""
-    of_it = [{"Name": "attachment.instance-id", "Values": [instance_id]}]
-    return root_among(aws.rows("ec2", "describe_volumes", "Volumes", Filters=of_it), instance_id)
+    """Return the ID and settings of an instance's first volume, or None if it has none."""
+    filters = [{"Name": "attachment.instance-id", "Values": [instance_id]}]
+    return root_among(aws.rows("ec2", "describe_volumes", "Volumes", Filters=filters), instance_id)
 
 
 def root_among(rows: Iterable[Mapping[str, Any]], instance_id: str) -> tuple[str, Volume] | None:
-    """Gives the same of volumes that were listed."""
-    found = [
+    """Like `root_volume`, but select from existing DescribeVolumes results."""
+    attached = [
         row for row in rows if any(a.get("InstanceId") == instance_id for a in row.get("Attachments", []))
     ]
-    if not found:
+    if not attached:
         return None
-    row = min(found, key=lambda one: str(one["Attachments"][0]["Device"]))
+    row = min(attached, key=lambda volume: str(volume["Attachments"][0]["Device"]))
     iops = int(row.get("Iops") or 0)
     throughput = int(row.get("Throughput") or 0)
     return str(row["VolumeId"]), Volume.of(int(row["Size"]), str(row["VolumeType"]), iops, throughput)
 
 
 def modify_volume(aws: AwsSession, volume_id: str, changes: dict[str, int | str]) -> None:
-    """Makes a volume another, while it is used; AWS takes the next change of the same volume after six hours."""
+    """Modify an attached volume. AWS accepts the next modification after six hours."""
     names = {"gib": "Size", "type": "VolumeType", "iops": "Iops", "throughput": "Throughput"}
-    # 0 is what a type has no say in: the throughput of io2 is not asked for.
-    asked = {names[key]: value for key, value in changes.items() if value}
-    aws.call("ec2", "modify_volume", VolumeId=volume_id, **asked)
+    # Omit settings that the type does not support, such as throughput for io2.
+    params = {names[key]: value for key, value in changes.items() if value}
+    aws.call("ec2", "modify_volume", VolumeId=volume_id, **params)

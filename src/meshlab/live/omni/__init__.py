@@ -1,1 +1,1 @@
-"""Omni: signed requests, cluster templates, and a client of its resources."""
+"""A client for Sidero Omni. Start with `client` for the API, then `template` and `clusters` for template sync."""

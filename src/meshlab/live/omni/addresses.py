@@ -1,4 +1,4 @@
-"""By which id Omni knows the machine at an address, whichever of its addresses that is."""
+"""Resolve any address of a machine to its Omni machine ID."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from meshlab.live.omni.client import OmniClient, OmniError
 from meshlab.live.omni.signature import ServiceAccount
 
 FRESH_S = 5.0
-"""How long one list serves. A machine that is replaced keeps its address, and has another id."""
+"""Short, because a replacement machine has the same address but a new ID."""
 
 
 class Addresses:
-    """The ids of a cluster's machines, by every address that they have.
+    """A cached mapping from addresses to the IDs of a cluster's machines.
 
     Omni finds a machine by its id, its name, or the first address of its node, and by no other
     (siderolabs/omni v1.10.4 ``internal/backend/dns/service.go``); a spec may name any of them.
@@ -39,10 +39,10 @@ class Addresses:
         self._until = float("-inf")
 
     def called(self, address: str, timeout_s: float) -> str:
-        """Give the id of the machine at an address; the address itself where Omni tells of none."""
+        """Return the ID of the machine at an address, or the address itself if it is unknown."""
         with self._lock:
             if self._clock() >= self._until:
-                with suppress(OmniError):  # the call to the machine says what is wrong
+                with suppress(OmniError):  # the subsequent Talos call reports the error
                     self._ids = self._read(timeout_s)
                 self._until = self._clock() + FRESH_S
             return self._ids.get(address, address)
@@ -50,7 +50,9 @@ class Addresses:
     def _read(self, timeout_s: float) -> dict[str, str]:
         with OmniClient(self._endpoint, self._account, timeout_s=timeout_s) as omni:
             machines = omni.resources(types.MACHINE_STATUS, {types.LABEL_CLUSTER: self._cluster})
-        machines.sort(key=lambda one: bool(one.spec.connected))  # of two at an address who is there counts
+        machines.sort(
+            key=lambda status: bool(status.spec.connected)
+        )  # a connected machine wins a shared address
         return {
             address.partition("/")[0]: machine.id
             for machine in machines

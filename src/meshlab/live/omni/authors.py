@@ -1,4 +1,4 @@
-"""Who changed what last, where Omni lets its audit log be read: by administrators and auditors."""
+"""Find who last changed each resource from Omni's audit log. Requires the Admin or Auditor role."""
 
 from __future__ import annotations
 
@@ -29,16 +29,16 @@ class Author:
 
 def authors(client: OmniClient) -> dict[tuple[str, str], Author]:
     """Return who last changed each resource in 30 days, by type and id; empty if the log cannot be read in full."""
-    found: dict[tuple[str, str], Author] = {}
+    last_authors: dict[tuple[str, str], Author] = {}
     try:
         for line in client.audit_log((datetime.now(UTC) - LOOKED_BACK).date()):
             event = json.loads(line)
             if event.get("event_type") not in _CHANGES:
                 continue
             session = event.get("event_data", {}).get("session", {})
-            who = session.get("email") or session.get("user_id") or "Omni itself"
+            user = session.get("email") or session.get("user_id") or "Omni itself"
             time = datetime.fromtimestamp(event["event_ts"] / 1000, UTC)
-            found[event.get("resource_type", ""), event.get("resource_id", "")] = Author(who, time)
+            last_authors[event.get("resource_type", ""), event.get("resource_id", "")] = Author(user, time)
     except OmniError:  # a disabled log is reported as UNKNOWN
         return {}
-    return found
+    return last_authors

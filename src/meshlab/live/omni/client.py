@@ -1,4 +1,4 @@
-"""A client of Omni: its resources, its machines, and credentials (facts: talos-omni-kubespan §6.4, §7.3)."""
+"""A gRPC client for Omni's resources, logs, credentials and join tokens."""
 
 from __future__ import annotations
 
@@ -16,10 +16,9 @@ from meshlab.live.talos.resources import Resource, ResourceType, from_message
 from meshlab.model.errors import LiveError
 
 LOST = ("UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED", "UNKNOWN", "INTERNAL")
-"""gRPC codes after which nobody knows whether a call had its effect."""
+"""gRPC codes for which the call may or may not have taken effect."""
 
 AGAIN_S = (0.05, 0.2)
-"""Pauses before a read is asked again."""
 
 
 class OmniError(LiveError):
@@ -38,24 +37,19 @@ class OmniError(LiveError):
 
     @property
     def silent(self) -> bool:
-        """Whether nobody answered."""
+        """Whether Omni was unreachable or timed out."""
         return self.code in ("UNAVAILABLE", "DEADLINE_EXCEEDED")
 
 
 class OmniClient:
-    """Omni as a service account sees it.
+    """An Omni API client. Every method raises `OmniError` if its call fails.
 
     Parameters
     ----------
     endpoint
         ``https://account.omni.siderolabs.io``, or ``http://host:port`` / ``grpc://host:port`` for plaintext.
     account
-        Whose key signs each call.
-
-    Raises
-    ------
-    OmniError
-        Every method, when the call fails.
+        The service account that signs each call.
     """
 
     def __init__(self, endpoint: str, account: ServiceAccount, *, timeout_s: float = 15.0) -> None:
@@ -83,11 +77,11 @@ class OmniClient:
         self.close()
 
     def close(self) -> None:
-        """End the connection."""
+        """Close the connection."""
         self._channel.close()
 
     def _call(self, service: str, method: str, request: Any, metadata: Sequence[tuple[str, str]] = ()) -> Any:
-        """Make a call. A plan's look is dozens of reads: one that is lost or throttled is asked again at once."""
+        """Make a call, retrying lost or throttled reads so that one failure among dozens does not abort a plan."""
         for pause_s in AGAIN_S if method in ("Get", "List") else ():
             try:
                 return self._once(service, method, request, metadata)
@@ -116,7 +110,7 @@ class OmniClient:
         return self._call("management.ManagementService", method, request, metadata)
 
     def _stream(self, method: str, request: Any) -> Iterator[Any]:
-        """Give the items of a streamed answer of the management service as they come."""
+        """Yield the responses of a streaming ManagementService call."""
         import grpc
 
         signed = self._account.sign(f"/management.ManagementService/{method}", ())
@@ -128,40 +122,40 @@ class OmniClient:
         finally:
             call.cancel()
 
-    # --- what it remembers
+    # --- logs
 
     def audit_log(self, first: date) -> Iterator[bytes]:
-        """Give who did what through Omni since a day, by its own clock: JSON, an event a line."""
+        """Stream the audit log as JSON lines, starting on the date `first` by Omni's clock."""
         request = self._management.ReadAuditLogRequest(start_time=str(first))
         return (item.audit_log for item in self._stream("ReadAuditLog", request))
 
     def machine_log(self, machine: str) -> Iterator[bytes]:
-        """Give what a machine sent to Omni of its logs, also when it is silent now; `machine` is its id there."""
+        """Stream the logs that Omni has stored for a machine ID. The machine may be offline."""
         request = self._management.MachineLogsRequest(machine_id=machine, tail_lines=-1)
         return (item.bytes.rstrip(b"\n") + b"\n" for item in self._stream("MachineLogs", request))
 
     # --- resources
 
     def resources(self, kind: ResourceType, labels: Mapping[str, str] | None = None) -> list[Resource]:
-        """Give every resource of a type, by id; with `labels` those that carry them all."""
+        """Return the resources of a type that have all of `labels`, sorted by ID."""
         request = self._cosi.ListRequest(namespace=kind.namespace, type=kind.name, options={})
         if labels:
             equal = self._cosi.LabelTerm.Operation.EQUAL
             terms = [{"key": key, "op": equal, "value": [value]} for key, value in labels.items()]
             request.options.label_query.add(terms=terms)
-        found = self._call("cosi.resource.State", "List", request)
+        replies = self._call("cosi.resource.State", "List", request)
         return sorted(
-            (from_message(item.resource, types.OMNI_TYPES) for item in found), key=lambda item: item.id
+            (from_message(item.resource, types.OMNI_TYPES) for item in replies), key=lambda item: item.id
         )
 
     def get(self, kind: ResourceType, id: str) -> Resource:
-        """Give one resource; ``NOT_FOUND`` when it is not there."""
+        """Return a resource, or fail with ``NOT_FOUND``."""
         request = self._cosi.GetRequest(namespace=kind.namespace, type=kind.name, id=id, options={})
         reply = self._call("cosi.resource.State", "Get", request)
         return from_message(reply.resource, types.OMNI_TYPES)
 
     def find(self, kind: ResourceType, id: str) -> Resource | None:
-        """Give one resource; None when it is not there."""
+        """Return a resource, or None if it does not exist."""
         try:
             return self.get(kind, id)
         except OmniError as error:
@@ -177,7 +171,7 @@ class OmniClient:
         labels: Mapping[str, str] | None = None,
         annotations: Mapping[str, str] | None = None,
     ) -> None:
-        """Make a resource; ``ALREADY_EXISTS`` when it is there."""
+        """Create a resource, or fail with ``ALREADY_EXISTS``."""
         resource = self._resource(kind, id, "1", spec, labels or {}, annotations or {})
         self._call("cosi.resource.State", "Create", self._cosi.CreateRequest(resource=resource, options={}))
 
@@ -190,7 +184,7 @@ class OmniClient:
         *,
         phase: str = "running",
     ) -> None:
-        """Change a resource as it was read; ``FAILED_PRECONDITION`` when somebody else changed it since."""
+        """Update a resource. Fails with ``FAILED_PRECONDITION`` if it has changed since it was read."""
         kind = types.OMNI_TYPES[there.type]
         labels = there.labels if labels is None else labels
         annotations = there.annotations if annotations is None else annotations
@@ -221,46 +215,46 @@ class OmniClient:
         return self._cosi.Resource(metadata=metadata, spec={"proto_spec": spec.SerializeToString()})
 
     def remove(self, kind: ResourceType, id: str) -> bool:
-        """Take a resource one step nearer to its end; True when it is gone.
+        """Tear down a resource and destroy it if possible. Return whether it is gone.
 
-        Omni's own controllers hold what they still have to clean up after: it is gone once they let go.
+        Call this repeatedly until Omni's controllers have removed their finalizers.
         """
         try:
             if not self._teardown(kind, id):
                 return False
-            gone = self._cosi.DestroyRequest(namespace=kind.namespace, type=kind.name, id=id, options={})
-            self._call("cosi.resource.State", "Destroy", gone)
+            request = self._cosi.DestroyRequest(namespace=kind.namespace, type=kind.name, id=id, options={})
+            self._call("cosi.resource.State", "Destroy", request)
         except OmniError as error:
             if error.code != "NOT_FOUND":
                 raise
         return True
 
     def _teardown(self, kind: ResourceType, id: str) -> bool:
-        """Mark a resource as going; True when nobody holds it any more."""
+        """Start tearing down a resource and return whether it has no finalizers left."""
         request = self._cosi.TeardownRequest(namespace=kind.namespace, type=kind.name, id=id, options={})
         try:
             return bool(self._call("cosi.resource.State", "Teardown", request).destroy_ready)
         except OmniError as error:
             if error.code != "UNIMPLEMENTED":
                 raise
-        there = self.get(kind, id)  # an Omni before that call came (1.6, say): its phase is written
-        if there.phase == "running":
-            self.update(there, there.spec, phase="tearingDown")
-        return not there.finalizers
+        existing = self.get(kind, id)  # older versions, such as 1.6, lack Teardown: set the phase directly
+        if existing.phase == "running":
+            self.update(existing, existing.spec, phase="tearingDown")
+        return not existing.finalizers
 
     def machines(self) -> list[Resource]:
-        """Give ``MachineStatuses``: one for each machine that has ever joined."""
+        """Return the ``MachineStatuses`` of all machines that have joined."""
         return self.resources(types.MACHINE_STATUS)
 
     # --- credentials
 
     def talosconfig(self, cluster: str) -> str:
-        """Give a talosconfig that reaches the cluster through Omni (no key inside: calls are signed)."""
+        """Return a talosconfig for access through Omni. It has no key, because calls are signed instead."""
         reply = self._manage("Talosconfig", self._management.TalosconfigRequest(), cluster)
         return str(reply.talosconfig.decode())
 
     def kubeconfig(self, cluster: str, user: str, groups: Sequence[str], lifetime: timedelta) -> Secret[str]:
-        """Give a kubeconfig for a program: it reaches the Kubernetes API through Omni, with a token that ends."""
+        """Return a service account kubeconfig for access through Omni, with an expiring token."""
         request = self._management.KubeconfigRequest(
             service_account=True, service_account_user=user, service_account_groups=groups
         )
@@ -271,7 +265,7 @@ class OmniClient:
     # --- joining
 
     def create_join_token(self, name: str, lifetime: timedelta) -> Secret[str]:
-        """Make a token by which machines may join until it ends or is revoked."""
+        """Create a join token that expires after `lifetime`."""
         request = self._management.CreateJoinTokenRequest(name=name)
         request.expiration_time.FromDatetime(datetime.now(UTC) + lifetime)
         return Secret(str(self._manage("CreateJoinToken", request).id), name="Omni join token")
@@ -286,26 +280,23 @@ class OmniClient:
 
     def _update_join_token(self, token: Secret[str], valid_until: datetime | None) -> None:
         try:
-            there = self.find(types.JOIN_TOKEN, token.reveal())
-            if there is not None and (valid_until or not there.spec.revoked):
-                there.spec.revoked = valid_until is None
+            existing = self.find(types.JOIN_TOKEN, token.reveal())
+            if existing is not None and (valid_until or not existing.spec.revoked):
+                existing.spec.revoked = valid_until is None
                 if valid_until:
-                    there.spec.expiration_time.FromDatetime(valid_until)
-                self.update(there, there.spec)
-        except OmniError as error:  # a resource is called by its id, and this one's is the token
-            said = error.message.replace(token.reveal(), Secret.mask(token))
-            raise OmniError(error.code, said, error.method) from None
+                    existing.spec.expiration_time.FromDatetime(valid_until)
+                self.update(existing, existing.spec)
+        except OmniError as error:  # errors quote the resource ID, which is the token
+            message = error.message.replace(token.reveal(), Secret.mask(token))
+            raise OmniError(error.code, message, error.method) from None
 
     def join_config(self, token: Secret[str] | None = None) -> Secret[str]:
-        """Give the configuration documents by which a machine joins; they hold the join token.
-
-        Without a token they hold the account's default one.
-        """
+        """Return the machine config documents for joining Omni, with `token` or the account's default token."""
         reply = self._join_config(token)
         return Secret(str(reply.config), name="Omni join configuration")
 
     def join_arguments(self, token: Secret[str] | None = None) -> Secret[str]:
-        """Give the same as arguments of the kernel, for a machine that boots from media of its own."""
+        """Return the kernel arguments for joining Omni, for custom boot media."""
         return Secret(" ".join(self._join_config(token).kernel_args), name="Omni kernel arguments")
 
     def _join_config(self, token: Secret[str] | None) -> Any:

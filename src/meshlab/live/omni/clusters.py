@@ -1,4 +1,4 @@
-"""Clusters in Omni: where one is not as a template says, making it so, and giving it up.
+"""Compare an Omni cluster with its template, sync it, or delete it.
 
 Settings are written first, then machines are allocated, and deletions come last.
 """
@@ -16,7 +16,7 @@ from meshlab.live.omni.client import OmniClient, OmniError
 from meshlab.live.talos.resources import Resource, ResourceType
 
 PARTS = (types.MACHINE_SET_NODE, types.MACHINE_SET, types.CONFIG_PATCH)
-"""What belongs to a cluster beside itself, in the order in which it goes: its machines are let go first."""
+"""The resource types that belong to a cluster, in deletion order."""
 ORDER = (
     types.CLUSTER,
     types.CONFIG_PATCH,
@@ -27,14 +27,14 @@ ORDER = (
     types.MACHINE_SET_NODE,
     types.MACHINE_LABELS,
 )
-"""In which parts are made: a machine that is named before its patches would be configured without them."""
+"""Patches precede machine allocation, or a machine would be configured without them."""
 Wait = Callable[[Callable[[], list[str]]], None]
-"""Asks again and again, until nothing is left, for what is still there."""
+"""A function that polls a callback until it returns no remaining resources."""
 
 
 @dataclass(frozen=True)
 class Change:
-    """One resource that is not as a template says: `there` is None where it is missing, `wanted` where it is to go."""
+    """A resource that differs from the template, with its desired and current state. None means absent."""
 
     kind: ResourceType
     id: str
@@ -43,14 +43,16 @@ class Change:
 
     @property
     def verb(self) -> Literal["create", "update", "delete"]:
-        return "create" if self.there is None else "update" if self.wanted else "delete"
+        if self.there is None:
+            return "create"
+        return "update" if self.wanted else "delete"
 
     def __str__(self) -> str:
         return f"{self.verb} {self.kind.plural} {self.id}"
 
 
 def changes(client: OmniClient, text: str, beside: Sequence[template.Wanted] = ()) -> list[Change]:
-    """Give where a cluster is not as its template says, and what is `beside` it (`labelled`); nothing where it is.
+    """Return the ordered changes that make a cluster match its template and `extra_resources`.
 
     Raises
     ------
@@ -61,26 +63,28 @@ def changes(client: OmniClient, text: str, beside: Sequence[template.Wanted] = (
     if install_disks.uses_resources(client):
         wanted = list(install_disks.as_resources(wanted))
     name = wanted[0].id
-    there = {(item.type, item.id): item for item in (*of_cluster(client, name), *labelled.ours(client, name))}
-    found = []
+    existing = {
+        (item.type, item.id): item for item in (*of_cluster(client, name), *labelled.ours(client, name))
+    }
+    differences = []
     for item in wanted:
-        present = there.pop((item.kind.name, item.id), None)
-        # Extensions of which a template says nothing stay: without them Omni would install every machine anew.
+        present = existing.pop((item.kind.name, item.id), None)
+        # Keep extensions that the template omits: removing them would make Omni reinstall every machine.
         if present is None and item.kind in (types.EXTENSIONS, types.MACHINE_LABELS, types.INSTALL_DISK):
             present = client.find(item.kind, item.id)
-        whole = (
+        desired = (
             labelled.beside_others(item, present) if present and item.kind is types.MACHINE_LABELS else item
         )
-        if present is None or not matches(whole, present):
-            found.append(Change(item.kind, item.id, whole, present))
-    found += [_going(item) for item in there.values()]
-    if beside:  # Omni keeps who has lost the label of his class
-        held = {item.id for item in beside if labelled.CLASS in item.labels}
-        chosen = client.resources(
+        if present is None or not matches(desired, present):
+            differences.append(Change(item.kind, item.id, desired, present))
+    differences += [_going(item) for item in existing.values()]
+    if beside:  # Omni does not release a machine that has lost its class label
+        class_members = {item.id for item in beside if labelled.CLASS in item.labels}
+        allocated = client.resources(
             types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: name, types.LABEL_BY_CLASS: ""}
         )
-        found += [_going(node) for node in chosen if node.id not in held]
-    return sorted(found, key=_turn)
+        differences += [_going(node) for node in allocated if node.id not in class_members]
+    return sorted(differences, key=_turn)
 
 
 def _going(item: Resource) -> Change:
@@ -94,12 +98,12 @@ def _turn(change: Change) -> tuple[bool, int]:
 
 
 def of_cluster(client: OmniClient, name: str) -> list[Resource]:
-    """Give a cluster and what people made of it, in the order in which it goes; nothing where it is not there."""
-    mine = {types.LABEL_CLUSTER: name}
-    parts = [item for kind in PARTS for item in client.resources(kind, mine)]
+    """Return a cluster and its user-created resources, in deletion order."""
+    selector = {types.LABEL_CLUSTER: name}
+    parts = [item for kind in PARTS for item in client.resources(kind, selector)]
     cluster = client.find(types.CLUSTER, name)
-    kept = [item for item in parts if not item.owner and types.LABEL_BY_CLASS not in item.labels]
-    return [*kept, *([cluster] if cluster else [])]
+    user_created = [item for item in parts if not item.owner and types.LABEL_BY_CLASS not in item.labels]
+    return [*user_created, *([cluster] if cluster else [])]
 
 
 def matches(wanted: template.Wanted, there: Resource) -> bool:
@@ -113,14 +117,14 @@ def matches(wanted: template.Wanted, there: Resource) -> bool:
 
 
 def _means_the_same(wanted: template.Wanted, there: Resource) -> bool:
-    """Whether two patches say the same in other words: omnictl orders and indents what it writes in its own way."""
+    """Compare patches as parsed YAML, because omnictl sorts and indents differently."""
     if wanted.kind is not types.CONFIG_PATCH:
         return False
     return bool(yaml_text.load_all(wanted.spec.data) == yaml_text.load_all(there.spec.data))
 
 
 def sync(client: OmniClient, wanted: Sequence[Change], wait: Wait) -> None:
-    """Make a cluster be as its template says.
+    """Apply the changes from `diff_template`.
 
     Raises
     ------
@@ -142,7 +146,7 @@ def _put(client: OmniClient, item: template.Wanted, there: Resource | None) -> N
             install_disks.release(client, item.id)
         client.update(there, item.spec, item.labels, item.annotations)
     except OmniError as error:
-        # Omni may forget a machine between our look and this call; our labels are off then, as they should be.
+        # Omni may have removed the machine since it was read, which also removes its labels.
         if (
             error.code != "NOT_FOUND"
             or item.kind is not types.MACHINE_LABELS
@@ -152,7 +156,7 @@ def _put(client: OmniClient, item: template.Wanted, there: Resource | None) -> N
 
 
 def delete(client: OmniClient, name: str, wait: Wait) -> None:
-    """Give up a cluster: Omni resets its machines, which are free again, and removes what belonged to it."""
+    """Delete a cluster and its resources. Omni resets the machines and makes them available again."""
     wait(lambda: [] if client.remove(types.CLUSTER, name) else [f"Clusters {name}"])
     sync(client, [_going(item) for item in labelled.ours(client, name)], wait)
 
@@ -160,7 +164,7 @@ def delete(client: OmniClient, name: str, wait: Wait) -> None:
 def release(
     client: OmniClient, cluster: str, machine: str, owned: Callable[[Resource], bool] = lambda _: True
 ) -> list[str]:
-    """Take a machine one step nearer to leaving its cluster; gives what Omni still cleans up, its patches last.
+    """Advance a machine's removal from its cluster, patches last. Return the resources still being torn down.
 
     Only the patches that `owned` accepts are deleted.
     """
@@ -177,26 +181,30 @@ def release(
     patches += client.resources(
         types.CONFIG_PATCH, {labelled.CLUSTER: cluster, types.LABEL_OWN_MACHINE: machine}
     )
-    own = [patch.id for patch in patches if not patch.owner and owned(patch)]
-    return [f"{types.CONFIG_PATCH.plural} {id}" for id in own if not client.remove(types.CONFIG_PATCH, id)]
+    patch_ids = [patch.id for patch in patches if not patch.owner and owned(patch)]
+    return [
+        f"{types.CONFIG_PATCH.plural} {id}" for id in patch_ids if not client.remove(types.CONFIG_PATCH, id)
+    ]
 
 
 def _remove(client: OmniClient, items: Iterable[Resource], wait: Wait) -> None:
-    """Remove parts of a cluster: machines first, the rest once Omni let go of them. A set takes its machines along."""
-    going = [(types.OMNI_TYPES[item.type], item) for item in items]
-    sets = {item.id for kind, item in going if kind is types.MACHINE_SET}
-    alone = [
-        (k, i)
-        for k, i in going
-        if i.labels.get(types.LABEL_MACHINE_SET) not in sets or k is types.MACHINE_SET
+    """Remove machine sets and nodes first, then the other resources. Removing a set also removes its nodes."""
+    to_remove = [(types.OMNI_TYPES[item.type], item) for item in items]
+    sets = {item.id for kind, item in to_remove if kind is types.MACHINE_SET}
+    standalone = [
+        (kind, item)
+        for kind, item in to_remove
+        if item.labels.get(types.LABEL_MACHINE_SET) not in sets or kind is types.MACHINE_SET
     ]
-    machines = [(k, i) for k, i in alone if k in (types.MACHINE_SET, types.MACHINE_SET_NODE)]
-    for phase in (machines, [one for one in alone if one not in machines]):
-        left = [(kind, item.id) for kind, item in phase]
+    machines = [
+        (kind, item) for kind, item in standalone if kind in (types.MACHINE_SET, types.MACHINE_SET_NODE)
+    ]
+    for phase in (machines, [entry for entry in standalone if entry not in machines]):
+        remaining = [(kind, item.id) for kind, item in phase]
 
-        def still(left: list[tuple[ResourceType, str]] = left) -> list[str]:
-            left[:] = [one for one in left if not client.remove(*one)]
+        def retry_removal(left: list[tuple[ResourceType, str]] = remaining) -> list[str]:
+            left[:] = [entry for entry in left if not client.remove(*entry)]
             return [f"{kind.plural} {id}" for kind, id in left]
 
-        if left:
-            wait(still)
+        if remaining:
+            wait(retry_removal)

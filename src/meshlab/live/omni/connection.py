@@ -11,21 +11,21 @@ from meshlab.live import rpc
 
 
 def connected(endpoint: str, *, of_its_own: bool = False) -> Any:
-    """Give a channel to Omni; nothing is sent yet.
+    """Create a channel to Omni without connecting yet.
 
-    Certificates are held against the authorities in the file that ``SSL_CERT_FILE`` names, else those of gRPC.
+    The server is verified against the CAs in ``SSL_CERT_FILE``, or gRPC's default roots.
 
     Parameters
     ----------
     endpoint
         ``https://account.omni.siderolabs.io``, or ``http://host:port`` / ``grpc://host:port`` for plaintext.
-    of_its_own
-        Whether it dials by itself; other channels to one place share a connection.
+    dedicated
+        Use a new connection instead of sharing one with other channels to the endpoint.
 
     Raises
     ------
     ValueError
-        The endpoint is no such URL.
+        The endpoint is not a supported URL.
     """
     import grpc
 
@@ -38,6 +38,6 @@ def connected(endpoint: str, *, of_its_own: bool = False) -> Any:
         options.append(("grpc.use_local_subchannel_pool", 1))
     if parts.scheme != "https":
         return grpc.insecure_channel(target, options=options)
-    authorities = os.environ.get("SSL_CERT_FILE")
-    roots = Path(authorities).read_bytes() if authorities else None
+    ca_file = os.environ.get("SSL_CERT_FILE")
+    roots = Path(ca_file).read_bytes() if ca_file else None
     return grpc.secure_channel(target, grpc.ssl_channel_credentials(roots), options=options)

@@ -1,7 +1,7 @@
-"""The Talos API of a machine through Omni, as its talosconfigs have it (facts: talos-omni-kubespan §6.4).
+"""Access to a machine's Talos API through Omni's proxy.
 
-Omni lets operators read, reboot and the like. Configurations, bootstrap and resets are its own affair: such calls end
-in ``PERMISSION_DENIED``.
+Operators may make calls such as reads and reboots. Omni manages configuration, bootstrap and reset itself, and
+rejects those calls with ``PERMISSION_DENIED``.
 """
 
 from __future__ import annotations
@@ -17,20 +17,20 @@ from meshlab.live.talos.client import TalosClient
 from meshlab.live.talos.errors import TalosError
 
 ANSWERS_S = 2.0
-"""How long Omni may take to let us in, where a machine did not answer: whose silence it is."""
+"""Timeout of the probe that distinguishes an unreachable Omni from an unreachable machine."""
 
 
 class OmniDoor(Channel):
-    """Calls to one machine of a cluster, signed and sent to Omni, which passes them on.
+    """A channel that signs Talos calls and sends them to Omni for forwarding.
 
     Parameters
     ----------
     machine
-        By its name, its id, or any address that `known` has; of itself Omni finds it by the first one of its node.
+        The machine's name, ID or address. Without `resolver`, Omni recognizes only the node's first address.
     cluster
-        Whose machine it is; empty for an unallocated machine in maintenance mode.
-    known
-        The addresses of the cluster's machines.
+        The cluster name. Empty for an unallocated machine in maintenance mode.
+    resolver
+        Maps addresses to machine IDs.
     """
 
     def __init__(
@@ -50,18 +50,18 @@ class OmniDoor(Channel):
         self._cluster = cluster
 
     def metadata(self, path: str, node: str | None, more: Metadata) -> list[tuple[str, str]]:
-        """Name the cluster and the machine, and sign it all."""
-        several = any(key == "nodes" for key, _ in more)
-        whom = [] if several else [("node", self._called(node or self.host))]
+        """Return signed metadata that identifies the cluster and machine."""
+        is_multi_node = any(key == "nodes" for key, _ in more)
+        node_header = [] if is_multi_node else [("node", self._called(node or self.host))]
         cluster = [("cluster", self._cluster)] if self._cluster else []
-        said = [("runtime", "Talos"), *cluster, *whom, *more]
-        return [*said, *self._account.sign(path, said)]
+        headers = [("runtime", "Talos"), *cluster, *node_header, *more]
+        return [*headers, *self._account.sign(path, headers)]
 
     def _called(self, machine: str) -> str:
         return self._known.called(machine, self.timeout_s) if self._known else machine
 
     def failure(self, error: Any, method: str, node: str | None) -> TalosError | NoWay:
-        """Say what a gRPC error means; where Omni itself does not answer, nothing is known of the machine."""
+        """Convert a gRPC error, returning `NoRouteError` if Omni itself is unreachable."""
         code = error.code().name
         message = error.details() or code.replace("_", " ").lower()
         silent = code in ("UNAVAILABLE", "DEADLINE_EXCEEDED")
@@ -71,10 +71,10 @@ class OmniDoor(Channel):
         return TalosError(code, message, node or self.host, method, silent=silent, distrust=distrust)
 
     def dial_anew(self, asked: float) -> None:
-        """Do nothing: the connection is to Omni, which has its own to the machine."""
+        """Do nothing, because Omni manages the connection to the machine."""
 
     def _omni_answers(self) -> bool:
-        """Says whether Omni lets us in now: a connection that was just cut still passes for ready for a moment."""
+        """Probe over a new connection, because a broken one briefly still appears ready."""
         import grpc
 
         with connected(self._endpoint, of_its_own=True) as channel:
@@ -94,6 +94,6 @@ def through_omni(
     known: Addresses | None = None,
     timeout_s: float,
 ) -> TalosClient:
-    """Give a client of one machine's Talos API that goes through Omni, to be used in a `with` block."""
-    door = OmniDoor(endpoint, account, cluster, machine, known=known, timeout_s=timeout_s)
-    return TalosClient(machine, None, channel=door)
+    """Return a Talos client that is proxied by Omni, for use in a `with` block."""
+    channel = OmniDoor(endpoint, account, cluster, machine, known=known, timeout_s=timeout_s)
+    return TalosClient(machine, None, channel=channel)

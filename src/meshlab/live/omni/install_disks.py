@@ -39,7 +39,11 @@ def selected(item: Wanted | Resource) -> str:
 def user_volumes(item: Wanted | Resource) -> list[object]:
     """Return the ``UserVolumeConfig`` documents of a config patch."""
     documents = yaml_text.load_all(getattr(item.spec, "data", ""))
-    return [one for one in documents if isinstance(one, dict) and one.get("kind") == "UserVolumeConfig"]
+    return [
+        document
+        for document in documents
+        if isinstance(document, dict) and document.get("kind") == "UserVolumeConfig"
+    ]
 
 
 def as_resources(wanted: Iterable[Wanted]) -> Iterator[Wanted]:
@@ -62,14 +66,21 @@ def as_resources(wanted: Iterable[Wanted]) -> Iterator[Wanted]:
 
 def release(client: OmniClient, machine: str) -> None:
     """End the template's ownership of a selection. Like omnictl, keep the selection: it belongs to the machine."""
-    there = client.find(types.INSTALL_DISK, machine) if uses_resources(client) else None
-    if there is not None and types.BY_TEMPLATE in there.annotations:
-        annotations = {key: value for key, value in there.annotations.items() if key != types.BY_TEMPLATE}
-        client.update(there, there.spec, annotations=annotations)
+    existing = client.find(types.INSTALL_DISK, machine) if uses_resources(client) else None
+    if existing is not None and types.BY_TEMPLATE in existing.annotations:
+        annotations = {key: value for key, value in existing.annotations.items() if key != types.BY_TEMPLATE}
+        client.update(existing, existing.spec, annotations=annotations)
 
 
 def _machine(documents: list[Any]) -> dict[str, Any]:
-    return next((one["machine"] for one in documents if isinstance(one, dict) and one.get("machine")), {})
+    return next(
+        (
+            document["machine"]
+            for document in documents
+            if isinstance(document, dict) and document.get("machine")
+        ),
+        {},
+    )
 
 
 def _install(documents: list[Any]) -> dict[str, Any]:

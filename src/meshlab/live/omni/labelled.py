@@ -1,7 +1,8 @@
-"""What no cluster template can say: labels on machines, classes that choose by them, patches of machines in a class.
+"""Resources that cluster templates cannot express: machine labels, machine classes and patches for class members.
 
-A class takes every free machine with its label and never lets one go by itself, so labels alone decide who is in it;
-with a fixed size Omni would choose whom to wipe. Source: v1.10.4 ``controllers/omni/machine_set_node.go``.
+An unlimited class allocates every available machine with its label and never releases one, so labels alone
+control membership. With a fixed size, Omni would choose which machine to wipe. Source: v1.10.4
+``controllers/omni/machine_set_node.go``.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
     from meshlab.live.talos.resources import Resource
 
 CLUSTER, NAME, CLASS = "meshlab/cluster", "meshlab/machine", "meshlab/class"
-"""Our labels; the first is on all that is made here."""
+"""meshlab's label keys. `CLUSTER` is set on every resource built here."""
 
 
 def _specs() -> Any:
@@ -29,22 +30,22 @@ def _specs() -> Any:
 
 
 def labels(cluster: str, machine: str, name: str, of_class: str = "") -> Wanted:
-    """Give the labels of a machine, by its UUID."""
-    said = {CLUSTER: cluster, NAME: name} | ({CLASS: of_class} if of_class else {})
-    return Wanted(types.MACHINE_LABELS, machine, _specs().MachineLabelsSpec(), said)
+    """Build the MachineLabels resource for a machine UUID."""
+    values = {CLUSTER: cluster, NAME: name} | ({CLASS: of_class} if of_class else {})
+    return Wanted(types.MACHINE_LABELS, machine, _specs().MachineLabelsSpec(), values)
 
 
 def machine_class(cluster: str, name: str) -> Wanted:
-    """Give the class of the machines that are labelled for it."""
+    """Build a machine class that matches the `CLASS` label."""
     spec = _specs().MachineClassSpec(match_labels=[f"{CLASS} = {name}"])
     return Wanted(types.MACHINE_CLASS, name, spec, {CLUSTER: cluster})
 
 
 def patch(cluster: str, machine: str, text: str) -> Wanted:
-    """Give what one machine has of its own. It is the machine's and not the cluster's: omnictl's sync leaves it."""
-    of = {CLUSTER: cluster, types.LABEL_OWN_MACHINE: machine}
+    """Build a machine-scoped config patch, which omnictl's template sync leaves alone."""
+    patch_labels = {CLUSTER: cluster, types.LABEL_OWN_MACHINE: machine}
     spec = _specs().ConfigPatchSpec(data=text)
-    return Wanted(types.CONFIG_PATCH, f"400-{machine}-meshlab", spec, of, {"name": "meshlab"})
+    return Wanted(types.CONFIG_PATCH, f"400-{machine}-meshlab", spec, patch_labels, {"name": "meshlab"})
 
 
 def is_generated_patch(item: Resource) -> bool:
@@ -54,7 +55,7 @@ def is_generated_patch(item: Resource) -> bool:
 
 
 def as_yaml(wanted: Iterable[Wanted]) -> str:
-    """Write such resources as ``omnictl apply`` takes them."""
+    """Serialize resources for ``omnictl apply``."""
     documents = [
         {
             "metadata": {
@@ -75,18 +76,18 @@ def as_yaml(wanted: Iterable[Wanted]) -> str:
 
 
 def ours(client: OmniClient, cluster: str) -> list[Resource]:
-    """Give all of this that a cluster has."""
+    """Return the labels, patches and classes that meshlab manages for a cluster."""
     kinds = (types.MACHINE_LABELS, types.CONFIG_PATCH, types.MACHINE_CLASS)
     return [item for kind in kinds for item in client.resources(kind, {CLUSTER: cluster})]
 
 
 def beside_others(wanted: Wanted, there: Resource) -> Wanted:
-    """Give our labels with those that a machine has from people, its image and Omni."""
+    """Merge meshlab's labels with those set by users, the image or Omni."""
     return replace(wanted, labels={**_others(there), **wanted.labels}, annotations=there.annotations)
 
 
 def taken_off(there: Resource) -> Wanted:
-    """Give a machine's labels without ours."""
+    """Return a machine's labels without those of meshlab."""
     return Wanted(types.MACHINE_LABELS, there.id, there.spec, _others(there), there.annotations)
 
 

@@ -1,4 +1,4 @@
-"""Whether Omni answers on a target: the one cheap call by which management is watched."""
+"""Find a target's Omni service account, and build a probe of Omni's availability."""
 
 from __future__ import annotations
 
@@ -16,48 +16,42 @@ if TYPE_CHECKING:
     from meshlab.live.target import Target
 
 KEY_FILE = "omni-service-account"
-"""In the directory of an embedded target: its service account, in the form of OMNI_SERVICE_ACCOUNT_KEY."""
+"""The file in an emulated target's directory that holds its OMNI_SERVICE_ACCOUNT_KEY value."""
 VARIABLE = "OMNI_SERVICE_ACCOUNT_KEY"
 
 
 def account_of(target: Target) -> ServiceAccount | None:
-    """Gives the service account for a target: of the embedded Omni its own, else that of the environment."""
+    """Return the service account from the bound client, the emulator or the environment, if any."""
     if target.clients is not None:  # never the environment's, even if Omni is not bound
         bound = target.clients.omni
         return bound if bound is None or isinstance(bound, ServiceAccount) else bound.account
     path = target.directory / KEY_FILE
     if not target.real and path.exists():
         return ServiceAccount.from_environment_value(Secret(read_text(path), name=VARIABLE))
-    given = os.environ.get(VARIABLE)
-    return ServiceAccount.from_environment_value(Secret(given, name=VARIABLE)) if given else None
+    value = os.environ.get(VARIABLE)
+    return ServiceAccount.from_environment_value(Secret(value, name=VARIABLE)) if value else None
 
 
 def account_for(target: Target) -> ServiceAccount:
-    """Gives the service account for a target.
-
-    Raises
-    ------
-    NoWay
-        There is none, so nothing can be asked.
-    """
-    found = account_of(target)
-    if found is None and target.clients is not None:
+    """Return the target's service account, or raise `NoRouteError` if it has none."""
+    account = account_of(target)
+    if account is None and target.clients is not None:
         raise NoWay(not_bound("omni"))
-    if found is None:
+    if account is None:
         raise NoWay(f"no Omni credentials: set {VARIABLE} to a service account key")
-    return found
+    return account
 
 
 def management_call(target: Target) -> Callable[[], object] | None:
-    """Gives a call that asks Omni for its machines; None where the target has no Omni or no account for it."""
+    """Return a function that lists Omni's machines, or None without an endpoint or account."""
     account = account_of(target) if target.omni_endpoint else None
     if account is None:
         return None
 
-    def ask() -> object:
+    def probe() -> object:
         from meshlab.live.omni.client import OmniClient
 
         with OmniClient(target.omni_endpoint, account, timeout_s=3.0) as client:
             return client.machines()
 
-    return ask
+    return probe

@@ -1,4 +1,4 @@
-"""The resource types of Omni that meshlab reads and writes (facts: talos-omni-kubespan §6.5)."""
+"""The Omni resource types, labels and annotations that meshlab uses."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ LABEL_CLUSTER = f"{PREFIX}cluster"
 LABEL_MACHINE_SET = f"{PREFIX}machine-set"
 LABEL_MACHINE = f"{PREFIX}cluster-machine"
 LABEL_OWN_MACHINE = f"{PREFIX}machine"
-"""On a patch that a machine has in whatever cluster."""
+"""Marks a patch that applies to a machine in any cluster."""
 LABEL_CONTROL_PLANE = f"{PREFIX}role-controlplane"
 LABEL_WORKER = f"{PREFIX}role-worker"
 LABEL_SYSTEM_PATCH = f"{PREFIX}system-patch"
 LABEL_BY_CLASS = f"{PREFIX}managed-by-machine-set-node-controller"
-"""On a node that Omni chose by itself, from a machine class."""
+"""Marks a node that Omni allocated from a machine class."""
 BY_TEMPLATE = f"{PREFIX}managed-by-cluster-templates"
 CLUSTER_LOCKED = f"{PREFIX}cluster-locked"
 LOCKED = f"{PREFIX}locked"
-"""Annotations."""
+"""`BY_TEMPLATE`, `CLUSTER_LOCKED` and `LOCKED` are annotation keys."""
 
 
 def _kind(
@@ -52,14 +52,14 @@ ROTATE = {
     "talos": _kind("RotateTalosCAs", "RotateTalosCASpec"),
     "kubernetes": _kind("RotateKubernetesCAs", "RotateKubernetesCASpec"),
 }
-"""By whose authority it is: each new version of one asks for another authority."""
+"""Rotation requests by CA. Each new resource version triggers a rotation."""
 ROTATION_STATUS = _kind("ClusterSecretsRotationStatuses", "ClusterSecretsRotationStatusSpec")
-ROTATED = {of: f"{PREFIX}rotate-{of}-ca-version" for of in ROTATE}
-"""Annotations of that status: the version of the request that Omni took up last."""
+ROTATED = {ca: f"{PREFIX}rotate-{ca}-ca-version" for ca in ROTATE}
+"""Annotations on `ROTATION_STATUS` with the last request version that Omni accepted, by CA."""
 LINK = _kind("Links", "SiderolinkSpec")
-"""A machine as it joined; without its link Omni forgets it."""
+"""A machine's SideroLink connection. Deleting it removes the machine from Omni."""
 JOIN_TOKEN = _kind("JoinTokens", "JoinTokenSpec")
-"""Its id is the token itself: it is not to be shown."""
+"""The resource ID is the secret token and must not be displayed."""
 JOIN_TOKEN_STATUS = _kind("JoinTokenStatuses", "JoinTokenStatusSpec")
 NODE_TOKEN_STATUS = _kind("NodeUniqueTokenStatuses", "NodeUniqueTokenStatusSpec")
 """Whether a machine's own credential is on its disk or only in memory."""
@@ -72,7 +72,7 @@ ROLES = ("None", "InfraProvider", "Reader", "Auditor", "Operator", "Admin")
 TALOS_VERSION = _kind("TalosVersions", "TalosVersionSpec")
 TALOS_EXTENSIONS = _kind("TalosExtensions", "TalosExtensionsSpec")
 BACKUP_STORE = _kind("EtcdBackupStoreStatuses", "EtcdBackupStoreStatusSpec", "ephemeral")
-"""Where Omni keeps backups of etcd, and what is wrong with that; there is one, `BACKUP_STORE_ID`."""
+"""The location and errors of the etcd backup store. A singleton with the ID `BACKUP_STORE_ID`."""
 BACKUP_STORE_ID = "etcdbackup-store-status"
 PERMISSIONS = _kind("Permissions", "PermissionsSpec", "virtual")
 SYS_VERSION = ResourceType("SysVersions.system.sidero.dev", "ephemeral", "omni_specs", "SysVersionSpec")

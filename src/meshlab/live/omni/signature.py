@@ -1,4 +1,4 @@
-"""SideroV1: the OpenPGP signature that every request to Omni carries (facts: talos-omni-kubespan §6.3)."""
+"""Create and verify SideroV1 signatures, the OpenPGP scheme that authenticates Omni requests."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class OmniKeyError(MeshlabError, ValueError):
 
 
 class InvalidSignature(Exception):
-    """A request is not signed as it must be."""
+    """A request's signature is missing or invalid."""
 
 
 @dataclass(frozen=True)
@@ -51,7 +51,7 @@ class ServiceAccount:
 
     @classmethod
     def generate(cls, name: str) -> ServiceAccount:
-        """Make a new key for a service account of this name."""
+        """Generate a key for the named service account."""
         import pysequoia
 
         identity = f"{name}@{SERVICE_ACCOUNT_DOMAIN}"
@@ -60,12 +60,12 @@ class ServiceAccount:
 
     @classmethod
     def from_environment_value(cls, value: Secret[str] | str) -> ServiceAccount:
-        """Read the value of ``OMNI_SERVICE_ACCOUNT_KEY``: base64 of JSON with name and armored key.
+        """Parse ``OMNI_SERVICE_ACCOUNT_KEY``: base64 JSON with a name and an armored key.
 
         Raises
         ------
         OmniKeyError
-            It is not one.
+            The value is malformed.
         """
         text = value.reveal() if isinstance(value, Secret) else value
         try:
@@ -79,7 +79,7 @@ class ServiceAccount:
         return cls(identity, Secret(key, name="Omni service account key"))
 
     def environment_value(self) -> Secret[str]:
-        """Write it for ``OMNI_SERVICE_ACCOUNT_KEY``."""
+        """Encode the account for ``OMNI_SERVICE_ACCOUNT_KEY``."""
         name = self.identity.partition("@")[0]
         document = json.dumps({"name": name, "pgp_key": self.private_key.reveal()})
         return Secret(base64.b64encode(document.encode()).decode(), name="OMNI_SERVICE_ACCOUNT_KEY")
@@ -97,7 +97,7 @@ class ServiceAccount:
     def sign(
         self, method: str, metadata: Sequence[tuple[str, str]] = (), *, now: float | None = None
     ) -> list[tuple[str, str]]:
-        """Give the metadata that a call of ``method`` (its path) needs besides ``metadata``."""
+        """Return the signature headers to append to `metadata` for a full gRPC method path."""
         import pysequoia
 
         timestamp = str(int(time.time() if now is None else now))
@@ -131,16 +131,16 @@ def _certificate(public_key: str) -> Any:
 
 
 def _headers(metadata: Sequence[tuple[str, str]]) -> dict[str, list[str] | None]:
-    found: dict[str, list[str]] = {}
+    values: dict[str, list[str]] = {}
     for key, value in metadata:
-        found.setdefault(key, []).append(value)
-    return {name: found.get(name) for name in SIGNED_HEADERS}
+        values.setdefault(key, []).append(value)
+    return {name: values.get(name) for name in SIGNED_HEADERS}
 
 
 def verify(
     method: str, metadata: Sequence[tuple[str, str]], keys: Mapping[str, str], *, now: float | None = None
 ) -> str:
-    """Verify the signature of a call and give the caller's identity.
+    """Verify the signature of a call and return the caller's identity.
 
     Parameters
     ----------
@@ -154,11 +154,11 @@ def verify(
     """
     import pysequoia
 
-    given = {key: value for key, value in metadata if key.startswith("x-sidero-")}
+    sidero_headers = {key: value for key, value in metadata if key.startswith("x-sidero-")}
     try:
-        scheme, _, fingerprint, encoded = given["x-sidero-signature"].split(" ")
-        payload = given["x-sidero-payload"]
-        age = (time.time() if now is None else now) - int(given["x-sidero-timestamp"])
+        scheme, _, fingerprint, encoded = sidero_headers["x-sidero-signature"].split(" ")
+        payload = sidero_headers["x-sidero-payload"]
+        age = (time.time() if now is None else now) - int(sidero_headers["x-sidero-timestamp"])
         signed = json.loads(payload)
     except (KeyError, ValueError):
         raise InvalidSignature("invalid signature") from None
@@ -168,15 +168,17 @@ def verify(
     actual = _headers(metadata)
     if any(headers.get(name) != actual[name] for name in SIGNED_HEADERS):
         raise InvalidSignature("invalid signature")
-    # By its fingerprint alone, as Omni does: omnictl calls a service account by its short name.
-    known = {name: _certificate(key) for name, key in keys.items()}
-    found = [(n, c) for n, c in known.items() if c.fingerprint.lower() == fingerprint.lower()]
-    if not found:
+    # Match by fingerprint only, as Omni does: omnictl sends the account's short name.
+    certificates = {name: _certificate(key) for name, key in keys.items()}
+    matches = [
+        (name, cert) for name, cert in certificates.items() if cert.fingerprint.lower() == fingerprint.lower()
+    ]
+    if not matches:
         raise InvalidSignature("invalid signature")
-    identity, certificate = found[0]
+    identity, certificate = matches[0]
     try:
         signature = pysequoia.Sig.from_bytes(base64.b64decode(encoded, validate=True))
         pysequoia.verify(payload.encode(), store=lambda _: [certificate], signature=signature)
-    except Exception:  # whatever the library says of bytes from outside, the caller hears one thing
+    except Exception:  # untrusted input can raise any error in the library
         raise InvalidSignature("invalid signature") from None
     return identity

@@ -1,6 +1,6 @@
-"""Cluster templates: what ``omnictl cluster template`` reads, turned into the same resources (facts: §6.6).
+"""Convert a cluster template into the same resources as ``omnictl cluster template``.
 
-Held against omnictl itself where there is one: it finds no difference to what was made here.
+Tests compare the result with omnictl when it is installed.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ ALLOWED = {
     "Workers": "kind name machines machineClass updateStrategy deleteStrategy upgradeStrategy patches",
     "Machine": "kind name locked install patches",
 }
-"""What is read here, by kind of document; what omnictl knows beyond that is refused, not passed over."""
+"""Keys by document kind. Other keys are rejected, even if omnictl supports them."""
 INSTALL_WEIGHT = 0
 CLUSTER_WEIGHT = 200
 SET_WEIGHT = 400
@@ -39,7 +39,7 @@ class TemplateError(MeshlabError, ValueError):
 
 @dataclass(frozen=True)
 class Wanted:
-    """One resource that a template asks for."""
+    """A resource that a template specifies."""
 
     kind: ResourceType
     id: str
@@ -49,7 +49,7 @@ class Wanted:
 
 
 def read(text: str) -> list[Wanted]:
-    """Give the resources of a template, in the order in which they must be made; the cluster is the first.
+    """Parse a template into resources in creation order, starting with the cluster.
 
     Raises
     ------
@@ -101,15 +101,15 @@ def _machine_problems(documents: list[Any]) -> Iterator[str]:
     for document in documents:
         if document.get("kind") not in ("ControlPlane", "Workers"):
             continue
-        where = str(document.get("name") or document["kind"])
+        owner = str(document.get("name") or document["kind"])
         if "machineClass" in document:
             size = str((document["machineClass"] or {}).get("size"))
             if document.get("machines") or not (size.isdecimal() or size.lower() == "unlimited"):
-                yield f"{where}: machineClass needs a size (a number or unlimited) and cannot be combined with machines"
+                yield f"{owner}: machineClass needs a size (a number or unlimited) and cannot be combined with machines"
         for machine in document.get("machines") or []:
             if machine in owners:
-                yield f"machine {machine} is in {owners[machine]} and in {where}"
-            owners[machine] = where
+                yield f"machine {machine} is in {owners[machine]} and in {owner}"
+            owners[machine] = owner
     for document in documents:
         if document.get("kind") == "Machine" and document.get("name") not in owners:
             yield f"Machine {document.get('name')} is not in any machine set"
@@ -135,32 +135,34 @@ def _resources(documents: list[Any]) -> Iterator[Wanted]:
         role = types.LABEL_CONTROL_PLANE if is_control_plane else types.LABEL_WORKER
         labels = {types.LABEL_CLUSTER: name, role: ""}
         yield Wanted(types.MACHINE_SET, set_id, _machine_set(pb, document), labels)
-        of_set = {types.LABEL_CLUSTER: name, types.LABEL_MACHINE_SET: set_id}
-        yield from _patches(pb, document, SET_WEIGHT, set_id, of_set)
+        set_labels = {types.LABEL_CLUSTER: name, types.LABEL_MACHINE_SET: set_id}
+        yield from _patches(pb, document, SET_WEIGHT, set_id, set_labels)
         for machine in map(str, document.get("machines") or []):
-            noted = {types.LOCKED: ""} if machine in locked else {}
-            of_node = labels | {types.LABEL_MACHINE_SET: set_id}
-            yield Wanted(types.MACHINE_SET_NODE, machine, pb.MachineSetNodeSpec(), of_node, noted)
+            node_annotations = {types.LOCKED: ""} if machine in locked else {}
+            node_labels = labels | {types.LABEL_MACHINE_SET: set_id}
+            yield Wanted(
+                types.MACHINE_SET_NODE, machine, pb.MachineSetNodeSpec(), node_labels, node_annotations
+            )
     for document in documents:
         if document["kind"] == "Machine":
             yield from _machine(pb, document, name)
 
 
 def _cluster(pb: Any, document: Mapping[str, Any]) -> Any:
-    said = document.get("features") or {}
+    settings = document.get("features") or {}
     features = pb.ClusterSpec.Features(
-        enable_workload_proxy=bool(said.get("enableWorkloadProxy")),
-        disk_encryption=bool(said.get("diskEncryption")),
-        use_embedded_discovery_service=bool(said.get("useEmbeddedDiscoveryService")),
-        disable_public_discovery_service=bool(said.get("disablePublicDiscoveryService")),
-        enable_node_audit_skip=bool(said.get("enableNodeAuditSkip")),
+        enable_workload_proxy=bool(settings.get("enableWorkloadProxy")),
+        disk_encryption=bool(settings.get("diskEncryption")),
+        use_embedded_discovery_service=bool(settings.get("useEmbeddedDiscoveryService")),
+        disable_public_discovery_service=bool(settings.get("disablePublicDiscoveryService")),
+        enable_node_audit_skip=bool(settings.get("enableNodeAuditSkip")),
     )
     spec = pb.ClusterSpec(
         kubernetes_version=str(document["kubernetes"]["version"]).removeprefix("v"),
         talos_version=str(document["talos"]["version"]).removeprefix("v"),
         features=features,
     )
-    interval = _seconds((said.get("backupConfiguration") or {}).get("interval"))
+    interval = _seconds((settings.get("backupConfiguration") or {}).get("interval"))
     if interval:
         spec.backup_configuration.enabled = True
         spec.backup_configuration.interval.seconds = interval
@@ -168,30 +170,30 @@ def _cluster(pb: Any, document: Mapping[str, Any]) -> Any:
 
 
 def _seconds(duration: object) -> int:
-    """Read a duration as Go writes it (``1h30m``); 0 where there is none."""
-    found = go_duration(str(duration or "0"))
-    if found is None or (found and found < 1):
+    """Parse a Go duration such as ``1h30m``. Return 0 if it is unset."""
+    seconds = go_duration(str(duration or "0"))
+    if seconds is None or (seconds and seconds < 1):
         raise TemplateError(
             [f"Cluster: backup interval {str(duration)[:40]!r} is not a duration such as 1h or 90m"]
         )
-    return round(found)
+    return round(seconds)
 
 
 def _machine_set(pb: Any, document: Mapping[str, Any]) -> Any:
     spec = pb.MachineSetSpec(update_strategy=_ROLLING)
-    if chosen := document.get("machineClass"):
-        size = str(chosen["size"])
-        how = {"machine_count": int(size)} if size.isdecimal() else {"allocation_type": "Unlimited"}
+    if machine_class := document.get("machineClass"):
+        size = str(machine_class["size"])
+        allocation = {"machine_count": int(size)} if size.isdecimal() else {"allocation_type": "Unlimited"}
         spec = pb.MachineSetSpec(
-            update_strategy=_ROLLING, machine_allocation={"name": chosen.get("name"), **how}
+            update_strategy=_ROLLING, machine_allocation={"name": machine_class.get("name"), **allocation}
         )
-    for word in ("update", "delete", "upgrade"):
-        said = document.get(f"{word}Strategy") or {}
-        if "type" in said:
-            setattr(spec, f"{word}_strategy", _ROLLING if said["type"] == "Rolling" else 0)
-        if "rolling" in said:
-            most = int((said["rolling"] or {}).get("maxParallelism") or 0)
-            getattr(spec, f"{word}_strategy_config").rolling.max_parallelism = most
+    for action in ("update", "delete", "upgrade"):
+        settings = document.get(f"{action}Strategy") or {}
+        if "type" in settings:
+            setattr(spec, f"{action}_strategy", _ROLLING if settings["type"] == "Rolling" else 0)
+        if "rolling" in settings:
+            max_parallelism = int((settings["rolling"] or {}).get("maxParallelism") or 0)
+            getattr(spec, f"{action}_strategy_config").rolling.max_parallelism = max_parallelism
     return spec
 
 
@@ -220,5 +222,5 @@ def _patches(
 
 
 def _dump(inline: Any) -> str:
-    """Write data as omnictl does (Go's YAML: keys in order, four spaces), so that it finds no difference."""
+    """Serialize with sorted keys and four-space indentation, so that omnictl reports no diff."""
     return yaml_text.dump_all(inline if isinstance(inline, list) else [inline], like_go=True)

@@ -1,1 +1,1 @@
-"""Talos: secrets, certificates and machine configuration, and a client of a machine's API."""
+"""The Talos API client, machine configs, secrets and certificates. Start with `client` and `machine_config`."""

@@ -1,4 +1,4 @@
-"""Calls to the Talos API of one machine, and the way straight to it: dialling, deadlines, errors in clear words."""
+"""gRPC channels to the Talos API, with deadlines and error translation."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ Metadata = Sequence[tuple[str, str]]
 
 
 def split_endpoint(endpoint: str) -> tuple[str, int]:
-    """Give host and port of an endpoint: ``host``, ``host:port``, or a URL (https without a port means 443)."""
+    """Parse ``host``, ``host:port`` or a URL into host and port. A URL's default port is 443."""
     if "://" in endpoint:
         parts = urlsplit(endpoint)
         return parts.hostname or "", parts.port or 443
@@ -31,14 +31,14 @@ def split_endpoint(endpoint: str) -> tuple[str, int]:
 
 
 class Channel(ABC):
-    """The Talos API of one machine: every call with a deadline, every failure a :class:`TalosError`.
+    """Base class of channels to one machine. Calls have a deadline and raise :class:`TalosError`.
 
     Attributes
     ----------
     host
-        The machine, as its caller named it.
+        The machine's name or address, as passed by the caller.
     timeout_s
-        Deadline of a call that is given no other.
+        The default deadline.
     """
 
     def __init__(self, host: str, channel: Any, timeout_s: float) -> None:
@@ -48,16 +48,16 @@ class Channel(ABC):
         self._stubs: dict[str, rpc.Stub] = {}
 
     def close(self) -> None:
-        """End the channel; calls under way fail."""
+        """Close the channel, failing any calls in progress."""
         self._channel.close()
 
     @abstractmethod
     def metadata(self, path: str, node: str | None, more: Metadata) -> list[tuple[str, str]]:
-        """Give what a call (``/machine.MachineService/Version``) says beside its request."""
+        """Return the gRPC metadata for a method path such as ``/machine.MachineService/Version``."""
 
     @abstractmethod
     def failure(self, error: Any, method: str, node: str | None) -> LiveError:
-        """Say what a gRPC error means."""
+        """Convert a gRPC error to the exception to raise."""
 
     def _method(self, service: Any, name: str) -> Any:
         if service.full_name not in self._stubs:
@@ -74,29 +74,23 @@ class Channel(ABC):
         metadata: Metadata = (),
         timeout_s: float | None = None,
     ) -> Any:
-        """Make a unary call and give its reply.
-
-        Raises
-        ------
-        TalosError
-            It failed, or did not answer in time.
-        """
+        """Make a unary call and return its reply. Raise `TalosError` on failure or timeout."""
         import grpc
 
         permission.insist()
-        said = self.metadata(f"/{service.full_name}/{name}", node, metadata)
-        asked = time.monotonic()
+        headers = self.metadata(f"/{service.full_name}/{name}", node, metadata)
+        sent_at = time.monotonic()
         try:
-            return self._method(service, name)(request, timeout=timeout_s or self.timeout_s, metadata=said)
+            return self._method(service, name)(request, timeout=timeout_s or self.timeout_s, metadata=headers)
         except grpc.RpcError as error:
             failure = self.failure(error, name, node)
             if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
-                self.dial_anew(asked)
+                self.dial_anew(sent_at)
             raise failure from None
 
     @abstractmethod
     def dial_anew(self, asked: float) -> None:
-        """Let the next call have another connection, where nothing came over this one since `asked` (monotonic)."""
+        """Make the next call reconnect if no data has arrived since the monotonic time `sent_at`."""
 
     def stream(
         self,
@@ -107,15 +101,15 @@ class Channel(ABC):
         node: str | None = None,
         timeout_s: float | None = None,
     ) -> Iterator[Any]:
-        """Make a streaming call and give its items; the deadline is for the whole stream.
+        """Yield the responses of a streaming call. The deadline covers the entire stream.
 
-        The stream is ended when the iterator is closed.
+        Closing the iterator cancels the call.
         """
         import grpc
 
         permission.insist()
-        said = self.metadata(f"/{service.full_name}/{name}", node, ())
-        call = self._method(service, name)(request, timeout=timeout_s or self.timeout_s, metadata=said)
+        headers = self.metadata(f"/{service.full_name}/{name}", node, ())
+        call = self._method(service, name)(request, timeout=timeout_s or self.timeout_s, metadata=headers)
         try:
             yield from call
         except grpc.RpcError as error:
@@ -126,30 +120,32 @@ class Channel(ABC):
     def send_stream(
         self, service: Any, name: str, requests: Iterator[Any], *, timeout_s: float | None = None
     ) -> Any:
-        """Make a client-streaming call and give its reply."""
+        """Make a client-streaming call and return its reply."""
         import grpc
 
         permission.insist()
-        said = self.metadata(f"/{service.full_name}/{name}", None, ())
+        headers = self.metadata(f"/{service.full_name}/{name}", None, ())
         try:
-            return self._method(service, name)(requests, timeout=timeout_s or self.timeout_s, metadata=said)
+            return self._method(service, name)(
+                requests, timeout=timeout_s or self.timeout_s, metadata=headers
+            )
         except grpc.RpcError as error:
             raise self.failure(error, name, None) from None
 
 
 class TalosChannel(Channel):
-    """The way straight to a machine, by mutual TLS.
+    """A direct mutual TLS channel to a machine.
 
     Parameters
     ----------
     endpoint
-        Host, host:port or URL of the machine that is talked to.
+        Host, ``host:port`` or URL.
     config
-        Credentials; None speaks to a machine in maintenance mode, without proof of who it is.
+        The credentials. None for maintenance mode, without CA verification.
     dial
-        Maps the endpoint's host to the address that is really dialled; the certificate is checked against the former.
+        Maps the host to the address to connect to. The certificate is verified against the host.
     fingerprint
-        Of the one certificate that the machine may show; empty: any that the credentials prove.
+        The pinned certificate fingerprint. Empty disables pinning.
     """
 
     def __init__(
@@ -178,7 +174,7 @@ class TalosChannel(Channel):
                 ("grpc.enable_retries", 0),
                 ("grpc.initial_reconnect_backoff_ms", 200),
                 ("grpc.max_reconnect_backoff_ms", 1000),
-                # A Go server that sets no policy of its own, as apid, ends connections that ping more often than this.
+                # apid uses Go's default policy, which closes connections that ping more often.
                 ("grpc.keepalive_time_ms", 310_000),
                 ("grpc.keepalive_timeout_ms", 10_000),
                 ("grpc.use_local_subchannel_pool", 1),
@@ -187,25 +183,25 @@ class TalosChannel(Channel):
         super().__init__(host, channel, timeout_s)
 
     def close(self) -> None:
-        """End the channel; calls under way fail."""
+        """Close the channel and its tunnel, failing any calls in progress."""
         super().close()
         self._tunnel.close()
 
     def dial_anew(self, asked: float) -> None:
-        """End a connection that has fallen silent, and with it whatever else goes over it."""
+        """Drop a stalled connection, which also fails its other calls."""
         self._tunnel.drop_if_silent(asked)
 
     def metadata(self, path: str, node: str | None, more: Metadata) -> list[tuple[str, str]]:
-        """Name the machine to forward to, where there is one."""
+        """Return the metadata, including the node to proxy to, if any."""
         return [("runtime", "Talos"), *([("node", node)] if node else []), *more]
 
     def failure(self, error: Any, method: str, node: str | None) -> TalosError:
-        """Say what a gRPC error means, with the reason of the connection if that is what failed."""
+        """Convert a gRPC error, using the tunnel's error message if the connection failed."""
         code = error.code().name
         message = error.details() or code.replace("_", " ").lower()
-        late = code == "DEADLINE_EXCEEDED"
-        if late or (code == "UNAVAILABLE" and self._tunnel.problem):
+        timed_out = code == "DEADLINE_EXCEEDED"
+        if timed_out or (code == "UNAVAILABLE" and self._tunnel.problem):
             message = self._tunnel.problem or "no answer in time"
-        silent = self._tunnel.silent or (late and not self._tunnel.problem)
+        silent = self._tunnel.silent or (timed_out and not self._tunnel.problem)
         distrust = not silent and self._tunnel.refused
         return TalosError(code, message, node or self.host, method, silent=silent, distrust=distrust)

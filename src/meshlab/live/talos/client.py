@@ -1,4 +1,4 @@
-"""A client of the Talos API: what ``talosctl`` does, for code (facts: talos-omni-kubespan §1, live-bringup §1.9)."""
+"""A Python client for the Talos API, covering the ``talosctl`` operations that meshlab needs."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class MachineEvent:
 
 @dataclass(frozen=True)
 class Change:
-    """One change of a resource under watch: ``created``, ``updated``, ``destroyed`` or ``bootstrapped``."""
+    """An event from a resource watch."""
 
     kind: Literal["created", "updated", "destroyed", "bootstrapped", "errored", "noop"]
     resource: Resource
@@ -47,29 +47,24 @@ class Change:
 
 
 class TalosClient:
-    """The API of one machine.
+    """A client for one machine. Every method raises `TalosError` if its call fails.
 
     Parameters
     ----------
     endpoint
         Host, ``host:port`` or URL.
     talosconfig
-        Credentials; None for a machine in maintenance mode (``talosctl --insecure``).
+        The credentials. None for maintenance mode (``talosctl --insecure``).
     node
-        Another machine that the endpoint shall forward calls to.
+        The machine that the endpoint should proxy calls to.
     timeout_s
-        Deadline of each call.
+        The default deadline of each call.
     dial
-        Maps the endpoint's host to the address really dialled; None: as it is.
+        Maps the endpoint's host to the address to connect to.
     fingerprint
-        Of the one certificate that the machine may show (``talosctl --cert-fingerprint``); empty: any.
+        The pinned certificate fingerprint (``talosctl --cert-fingerprint``). Empty disables pinning.
     channel
-        Another way than straight to the endpoint (through Omni); all but `node` is then its affair.
-
-    Raises
-    ------
-    TalosError
-        Every method, when the call fails: code, the machine's words, the machine.
+        A channel to use instead, such as Omni's proxy. All other arguments except `node` are then ignored.
     """
 
     def __init__(
@@ -112,23 +107,23 @@ class TalosClient:
         self.close()
 
     def close(self) -> None:
-        """End the connection."""
+        """Close the connection."""
         self._channel.close()
 
     @property
     def name(self) -> str:
-        """The machine that answers, as its caller named it."""
+        """The target machine's name or address, as passed by the caller."""
         return self.node or self._channel.host
 
     def patient(self, timeout_s: float) -> TalosClient:
-        """Give itself, with another deadline for calls that are given none."""
+        """Set the default deadline and return this client."""
         self._channel.timeout_s = timeout_s
         return self
 
     # --- calls
 
     def _one(self, method: str, request: Any = None, *, timeout_s: float | None = None) -> Any:
-        """Make a unary call of MachineService and give the one message of its reply."""
+        """Make a unary MachineService call and return the single message in its reply."""
         return self._single(method, self._call(self._machine, method, request, timeout_s=timeout_s))
 
     def _call(self, service: Any, method: str, request: Any = None, *, timeout_s: float | None = None) -> Any:
@@ -139,9 +134,9 @@ class TalosClient:
 
     def _single(self, method: str, reply: Any) -> Any:
         for message in reply.messages:
-            failed = _error_in(message, self.name, method)
-            if failed is not None:
-                raise failed
+            error = _error_in(message, self.name, method)
+            if error is not None:
+                raise error
             return message
         raise TalosError("INTERNAL", "empty reply from the Talos API", self.name, method)
 
@@ -168,77 +163,77 @@ class TalosClient:
             result.setdefault(node, TalosError("INTERNAL", "Talos sent no reply for this node", node, method))
         return result
 
-    # --- what it is
+    # --- machine information and logs
 
     def version(self, *, timeout_s: float | None = None) -> Any:
-        """Give ``machine.Version``: ``version.tag``, ``platform``, ``features``."""
+        """Return ``machine.Version``, with ``version.tag``, ``platform`` and ``features``."""
         return self._one("Version", timeout_s=timeout_s)
 
     def talos_version(self) -> str:
-        """Give the version that is booted, ``v1.13.9``; in maintenance mode every minor says it in this way."""
+        """Return the running version, such as ``v1.13.9``. Works in maintenance mode on every minor version."""
         return str(self.get(VERSION, "version").data["version"])
 
     def hostname(self) -> str:
-        """Give the hostname."""
+        """Return the hostname."""
         return str(self._one("Hostname").hostname)
 
     def service_list(self) -> dict[str, Any]:
-        """Give ``machine.ServiceInfo`` by service id: ``state`` (Running, Preparing…), ``health``."""
+        """Return ``machine.ServiceInfo``, with ``state`` and ``health``, by service ID."""
         return {service.id: service for service in self._one("ServiceList").services}
 
     def disks(self) -> list[Any]:
-        """Give ``storage.Disk`` of each disk."""
+        """Return a ``storage.Disk`` for each disk."""
         service = self._storage.DESCRIPTOR.services_by_name["StorageService"]
         return list(self._single("Disks", self._call(service, "Disks")).disks)
 
     def memory(self) -> Any:
-        """Give ``machine.MemInfo`` (KiB)."""
+        """Return ``machine.MemInfo``, in KiB."""
         return self._one("Memory").meminfo
 
     def read(self, path: str, *, timeout_s: float | None = None) -> bytes:
-        """Give the content of a file."""
+        """Return the content of a file."""
         return self._bytes("Read", self._pb.ReadRequest(path=path), timeout_s=timeout_s)
 
     def boot_id(self, *, timeout_s: float | None = None) -> str:
-        """Give the kernel's boot id; another one proves a reboot."""
+        """Return the kernel's boot ID, which changes on every reboot."""
         return self.read(BOOT_ID, timeout_s=timeout_s).decode().strip()
 
     def clock(self) -> Any:
-        """Give ``time.Time``: the machine's time beside that of its time server, which it asks for this."""
+        """Make the machine query its time server, and return both times as ``time.Time``."""
         return self._single("Time", self._call(self._time, "Time"))
 
     def mounts(self) -> list[Any]:
-        """Give ``machine.MountStat`` of each mounted file system: where, its size, and what is available."""
+        """Return a ``machine.MountStat`` for each mounted file system."""
         return list(self._one("Mounts").stats)
 
     def dmesg(self) -> str:
-        """Give the kernel log."""
+        """Return the kernel log."""
         return b"".join(self.read_dmesg()).decode(errors="replace")
 
     def read_dmesg(self) -> Iterator[bytes]:
-        """Give the kernel log in parts, as they come."""
+        """Stream the kernel log in chunks."""
         return self._parts("Dmesg", self._pb.DmesgRequest())
 
     def log_names(self) -> list[str]:
-        """Give the names of the logs that the machine keeps: of its services, and some of its own."""
+        """Return the names of the available service and system logs."""
         return sorted(self._one("LogsContainers").ids)
 
     def logs(self, service: str, *, tail: int = -1) -> str:
-        """Give the log of a service; ``tail`` lines, -1 for all."""
+        """Return the last `tail` lines of a service's log, or all for -1."""
         return b"".join(self.read_log(service, tail=tail)).decode(errors="replace")
 
     def read_log(self, service: str, *, tail: int = -1) -> Iterator[bytes]:
-        """Give the log of a service in parts, as they come; ``tail`` lines, -1 for all."""
+        """Like `logs`, but stream the log in chunks."""
         request = self._pb.LogsRequest(namespace="system", id=service, driver="CONTAINERD", tail_lines=tail)
         return self._parts("Logs", request)
 
     def pod_containers(self) -> list[Any]:
-        """Give ``machine.ContainerInfo`` of each container of the machine's pods, ended ones and sandboxes included."""
+        """Return a ``machine.ContainerInfo`` for each pod container, including exited ones and sandboxes."""
         request = self._pb.ContainersRequest(namespace="k8s.io", driver="CRI")
         return list(self._one("Containers", request).containers)
 
     def read_container_log(self, id: str) -> Iterator[bytes]:
-        """Give the log of a pod's container, by the id that :meth:`pod_containers` gives: as its runtime writes it."""
+        """Stream the raw CRI log of a container from :meth:`pod_containers`."""
         request = self._pb.LogsRequest(namespace="k8s.io", id=id, driver="CRI", tail_lines=-1)
         return self._parts("Logs", request)
 
@@ -247,24 +242,24 @@ class TalosClient:
 
     def _parts(self, method: str, request: Any, timeout_s: float | None = None) -> Iterator[bytes]:
         for item in self._stream(self._machine, method, request, timeout_s):
-            failed = _error_in(item, self.name, method)
-            if failed is not None:
-                raise failed
+            error = _error_in(item, self.name, method)
+            if error is not None:
+                raise error
             yield item.bytes
 
     def _stream(self, service: Any, method: str, request: Any, timeout_s: float | None) -> Iterator[Any]:
         return self._channel.stream(service, method, request, node=self.node, timeout_s=timeout_s)
 
-    # --- configuration and life
+    # --- configuration and lifecycle
 
     def machine_configuration(self) -> Secret[str]:
-        """Give the configuration that the machine's next boot begins with.
+        """Return the machine config that the next boot will use.
 
-        It is read as a resource: the file on the STATE partition is in no directory that can be read since Talos 1.12.
-        A machine that booted from that file has only the active configuration, which is the same text then.
+        It is read as a resource, because the file on the STATE partition is inaccessible since Talos 1.12. A
+        machine that booted from that file has only the active config resource, with the same text.
         """
-        found = {resource.id: resource.spec for resource in self.list(MACHINE_CONFIG)}
-        spec = found.get(PERSISTENT_CONFIG) or found.get(ACTIVE_CONFIG)
+        specs = {resource.id: resource.spec for resource in self.list(MACHINE_CONFIG)}
+        spec = specs.get(PERSISTENT_CONFIG) or specs.get(ACTIVE_CONFIG)
         if spec is None:
             raise TalosError("NOT_FOUND", "the machine has no configuration", self.name, "List")
         return Secret(spec.yaml_marshalled.decode(), name=f"machine configuration of {self.name}")
@@ -277,9 +272,9 @@ class TalosClient:
         dry_run: bool = False,
         timeout_s: float | None = None,
     ) -> Any:
-        """Send a configuration; gives ``machine.ApplyConfiguration`` with ``mode_details`` and ``warnings``.
+        """Apply a config and return ``machine.ApplyConfiguration``, with ``mode_details`` and ``warnings``.
 
-        The default mode is ``auto``, as in talosctl; the wire's own default would be a reboot.
+        The default mode is ``auto``, as in talosctl. The protocol's default would reboot.
         """
         text = config.reveal() if isinstance(config, Secret) else config
         request = self._pb.ApplyConfigurationRequest(
@@ -288,10 +283,11 @@ class TalosClient:
         return self._one("ApplyConfiguration", request, timeout_s=timeout_s)
 
     def bootstrap(self, *, recover_etcd: bool = False, recover_skip_hash_check: bool = False) -> None:
-        """Found the cluster's etcd on this machine: once in a cluster's life, on one machine.
+        """Bootstrap etcd. Call this once per cluster, on one control-plane node.
 
-        Nothing stops a second machine from founding a second cluster; the caller must know that none was bootstrapped.
-        ``ALREADY_EXISTS`` means that this machine is done, ``FAILED_PRECONDITION`` that it is too early.
+        Talos does not prevent a second node from bootstrapping a separate cluster, so the caller must.
+        ``ALREADY_EXISTS`` means that this node is bootstrapped, and ``FAILED_PRECONDITION`` that it is not
+        ready.
         """
         request = self._pb.BootstrapRequest(
             recover_etcd=recover_etcd, recover_skip_hash_check=recover_skip_hash_check
@@ -299,11 +295,11 @@ class TalosClient:
         self._one("Bootstrap", request)
 
     def reboot(self, *, mode: Literal["default", "powercycle", "force"] = "default") -> str:
-        """Ask for a reboot; gives the actor id to follow in :meth:`events`."""
+        """Request a reboot and return the actor ID for :meth:`events`."""
         return str(self._one("Reboot", self._pb.RebootRequest(mode=mode.upper())).actor_id)
 
     def shutdown(self, *, force: bool = False) -> str:
-        """Ask for a shutdown; gives the actor id."""
+        """Request a shutdown and return the actor ID."""
         return str(self._one("Shutdown", self._pb.ShutdownRequest(force=force)).actor_id)
 
     def reset(
@@ -314,7 +310,7 @@ class TalosClient:
         wipe: Sequence[str] = (),
         timeout_s: float | None = None,
     ) -> str:
-        """Ask for a reset; gives the actor id.
+        """Request a reset and return the actor ID.
 
         Parameters
         ----------
@@ -329,9 +325,9 @@ class TalosClient:
         return str(self._one("Reset", request, timeout_s=timeout_s).actor_id)
 
     def upgrade(self, image: str, *, timeout_s: float | None = None) -> list[str]:
-        """Upgrade as talosctl 1.13 does: pull, install beside, then (by :meth:`reboot`) boot it. Gives the messages.
+        """Pull and install an image as talosctl 1.13 does, and return the installer's messages.
 
-        Neither the machine nor this method looks at etcd's quorum; the caller does.
+        Call :meth:`reboot` afterwards. The caller must check etcd quorum, because Talos does not.
         """
         lifecycle = self._lifecycle.DESCRIPTOR.services_by_name["LifecycleService"]
         containerd = self.pull(image, timeout_s=timeout_s)
@@ -349,7 +345,7 @@ class TalosClient:
         return messages
 
     def pull(self, image: str, *, of_pods: bool = False, timeout_s: float | None = None) -> dict[str, str]:
-        """Pull an image onto the machine's disk, for a service of its own or for its pods; gives where it is.
+        """Pull an image into the system or pod namespace of containerd, and return the driver and namespace.
 
         The driver is ``CRI`` for both: the other one keeps images in memory (v1.14.0-rc.1 cmd/talosctl, image.go).
         """
@@ -361,19 +357,19 @@ class TalosClient:
         return containerd
 
     def upgrade_at_once(self, image: str) -> str:
-        """Upgrade and reboot in one call, as Talos before 1.13 does; gives the actor id.
+        """Upgrade with the single call used before Talos 1.13, and return the actor ID.
 
-        The machine drains its node, and a control plane refuses where etcd is not healthy.
+        Talos drains the node. A control-plane node rejects the call if etcd is unhealthy.
         """
         return str(self._one("Upgrade", self._pb.UpgradeRequest(image=image)).actor_id)
 
     def kubeconfig(self) -> Secret[str]:
-        """Give an admin kubeconfig for the cluster."""
+        """Return an admin kubeconfig for the cluster."""
         from google.protobuf.empty_pb2 import Empty
 
         packed = self._bytes("Kubeconfig", Empty())
         with tarfile.open(fileobj=io.BytesIO(packed), mode="r:gz") as archive:
-            first = archive.next()  # Talos does not end the archive: whoever looks for a second file fails
+            first = archive.next()  # Talos omits the end-of-archive marker, so reading further fails
             file = archive.extractfile(first) if first is not None else None
             if file is None:
                 raise TalosError("INTERNAL", "the response contains no kubeconfig", self.name, "Kubeconfig")
@@ -382,7 +378,7 @@ class TalosClient:
     # --- etcd
 
     def etcd_member_list(self, *, query_local: bool = False) -> list[Any]:
-        """Give ``machine.EtcdMember`` of each member: id, hostname, URLs, whether it is a learner.
+        """Return a ``machine.EtcdMember`` for each member.
 
         Any control plane may answer, unless ``query_local`` asks for this machine's own etcd. Either needs a quorum.
         """
@@ -391,11 +387,11 @@ class TalosClient:
         )
 
     def etcd_status(self) -> Any:
-        """Give ``machine.EtcdMemberStatus`` of this machine's member: leader, raft term and index, size."""
+        """Return the local member's ``machine.EtcdMemberStatus``: leader, Raft term and index, and size."""
         return self._one("EtcdStatus").member_status
 
     def etcd_alarms(self) -> list[Any]:
-        """Give ``machine.EtcdMemberAlarm`` of each alarm."""
+        """Return a ``machine.EtcdMemberAlarm`` for each active alarm."""
         return list(self._one("EtcdAlarmList").member_alarms)
 
     def etcd_remove_member(self, member_id: int) -> None:
@@ -403,19 +399,19 @@ class TalosClient:
         self._one("EtcdRemoveMemberByID", self._pb.EtcdRemoveMemberByIDRequest(member_id=member_id))
 
     def etcd_forfeit_leadership(self) -> str:
-        """Hand leadership over; gives the new leader's name, empty if this machine did not lead."""
+        """Transfer leadership and return the new leader's name. Empty if this member was not the leader."""
         return str(self._one("EtcdForfeitLeadership", self._pb.EtcdForfeitLeadershipRequest()).member)
 
     def etcd_disarm(self) -> None:
-        """Take back the alarms that are raised, of all members."""
+        """Disarm the alarms of all members."""
         self._one("EtcdAlarmDisarm")
 
     def etcd_defragment(self, *, timeout_s: float = 60.0) -> None:
-        """Defragment this machine's member (it answers nothing meanwhile)."""
+        """Defragment the local member, which serves no requests in the meantime."""
         self._one("EtcdDefragment", timeout_s=timeout_s)
 
     def etcd_snapshot(self, *, timeout_s: float = 120.0) -> Iterator[bytes]:
-        """Give a snapshot of etcd in pieces."""
+        """Stream an etcd snapshot in chunks."""
         for item in self._stream(self._machine, "EtcdSnapshot", self._pb.EtcdSnapshotRequest(), timeout_s):
             yield item.bytes
 
@@ -424,10 +420,10 @@ class TalosClient:
         from meshlab.live._generated import common_pb2
 
         data: Any = common_pb2
-        pieces = (data.Data(bytes=piece) for piece in snapshot)
+        chunks = (data.Data(bytes=chunk) for chunk in snapshot)
         self._single(
             "EtcdRecover",
-            self._channel.send_stream(self._machine, "EtcdRecover", pieces, timeout_s=timeout_s),
+            self._channel.send_stream(self._machine, "EtcdRecover", chunks, timeout_s=timeout_s),
         )
 
     # --- watching
@@ -435,10 +431,10 @@ class TalosClient:
     def events(
         self, *, tail: int = 0, since_s: int = 0, actor_id: str = "", timeout_s: float = 60.0
     ) -> Iterator[MachineEvent]:
-        """Give events as they happen, after up to ``tail`` earlier ones (-1: all that are kept).
+        """Yield up to `tail` past events (-1 for all), then new events as they occur.
 
-        The iterator ends when the machine ends the stream; after ``timeout_s`` it raises DEADLINE_EXCEEDED. The first
-        event is the machine's empty hello: whoever sees it misses nothing that happens later.
+        The stream runs until the machine closes it, or fails with DEADLINE_EXCEEDED after `timeout_s`. The
+        first event is an empty hello, after which no event is missed.
         """
         request = self._pb.EventsRequest(tail_events=tail, tail_seconds=since_s, with_actor_id=actor_id)
         for item in self._stream(self._machine, "Events", request, timeout_s):
@@ -446,14 +442,14 @@ class TalosClient:
 
     def _event(self, item: Any) -> MachineEvent:
         kind = item.data.type_url.rsplit("/", 1)[-1].rsplit(".", 1)[-1]
-        known = getattr(self._pb, kind, None) if kind else None
-        payload = known.FromString(item.data.value) if known is not None else None
+        message_class = getattr(self._pb, kind, None) if kind else None
+        payload = message_class.FromString(item.data.value) if message_class is not None else None
         return MachineEvent(item.id, item.actor_id, kind or "hello", payload)
 
     def health_check(
         self, *, control_planes: Sequence[str] = (), workers: Sequence[str] = (), wait_s: float = 60.0
     ) -> Iterator[str]:
-        """Run the machine's own check of the whole cluster; gives its lines, raises when it does not end well."""
+        """Run Talos' cluster health check and yield its progress messages. Raise if it fails."""
         from google.protobuf.duration_pb2 import Duration
 
         info = self._cluster.ClusterInfo(control_plane_nodes=control_planes, worker_nodes=workers)
@@ -462,25 +458,25 @@ class TalosClient:
         )
         service = self._cluster.DESCRIPTOR.services_by_name["ClusterService"]
         for item in self._stream(service, "HealthCheck", request, wait_s + 10.0):
-            failed = _error_in(item, self.name, "HealthCheck")
-            if failed is not None:
-                raise failed
+            error = _error_in(item, self.name, "HealthCheck")
+            if error is not None:
+                raise error
             yield str(item.message)
 
     # --- resources
 
     def get(self, kind: ResourceType | str, id: str, namespace: str | None = None) -> Resource:
-        """Give one resource; ``NOT_FOUND`` if it is not there."""
-        type_name, where = _type_and_namespace(kind, namespace)
-        request = self._cosi.GetRequest(namespace=where, type=type_name, id=id)
+        """Return a resource, or fail with ``NOT_FOUND``."""
+        type_name, resolved_namespace = _type_and_namespace(kind, namespace)
+        request = self._cosi.GetRequest(namespace=resolved_namespace, type=type_name, id=id)
         return from_message(self._call(self._state, "Get", request).resource)
 
     def list(self, kind: ResourceType | str, namespace: str | None = None) -> list[Resource]:
-        """Give every resource of a type, sorted by id."""
-        type_name, where = _type_and_namespace(kind, namespace)
-        request = self._cosi.ListRequest(namespace=where, type=type_name)
-        found = [from_message(item.resource) for item in self._stream(self._state, "List", request, None)]
-        return sorted(found, key=lambda resource: resource.id)
+        """Return all resources of a type, sorted by ID."""
+        type_name, resolved_namespace = _type_and_namespace(kind, namespace)
+        request = self._cosi.ListRequest(namespace=resolved_namespace, type=type_name)
+        items = [from_message(item.resource) for item in self._stream(self._state, "List", request, None)]
+        return sorted(items, key=lambda resource: resource.id)
 
     def watch(
         self,
@@ -490,14 +486,14 @@ class TalosClient:
         *,
         timeout_s: float = 60.0,
     ) -> Iterator[Change]:
-        """Give what is there, then every change; of one resource or of a whole type.
+        """Yield the current state and then each change, for one resource or a type.
 
-        For a whole type a ``bootstrapped`` change marks the end of what was there at first.
+        When watching a type, a ``bootstrapped`` event follows the initial state.
         """
-        type_name, where = _type_and_namespace(kind, namespace)
+        type_name, resolved_namespace = _type_and_namespace(kind, namespace)
         options = None if id is not None else self._cosi.WatchOptions(bootstrap_contents=True)
         request = self._cosi.WatchRequest(
-            namespace=where, type=type_name, id=id, options=options, api_version=1
+            namespace=resolved_namespace, type=type_name, id=id, options=options, api_version=1
         )
         for reply in self._stream(self._state, "Watch", request, timeout_s):
             for event in reply.event:
@@ -511,14 +507,16 @@ def _change(cosi: Any, event: Any) -> Change:
 
 
 def _type_and_namespace(kind: ResourceType | str, namespace: str | None) -> tuple[str, str]:
-    known = known_type(kind) if isinstance(kind, str) else kind
-    if known is None and namespace is None:
+    resource_type = known_type(kind) if isinstance(kind, str) else kind
+    if resource_type is None and namespace is None:
         raise ValueError(f"unknown resource type {kind!r}; specify its namespace")
-    return (known.name if known else str(kind)), namespace or (known.namespace if known else "")
+    return (resource_type.name if resource_type else str(kind)), namespace or (
+        resource_type.namespace if resource_type else ""
+    )
 
 
 def _error_in(item: Any, node: str, method: str) -> TalosError | None:
-    """Give the error that a proxied reply carries inside a success."""
+    """Return the per-node error embedded in a successful proxied reply, if any."""
     if not item.HasField("metadata") or not item.metadata.error:
         return None
     import grpc

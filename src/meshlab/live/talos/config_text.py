@@ -73,4 +73,6 @@ def _is_aliased(text: str, node: Any) -> bool:
     events = list(yaml.parse(text, _LOADER))
     aliases = {event.anchor for event in events if isinstance(event, yaml.AliasEvent)}
     scalars: list[Any] = [event for event in events if isinstance(event, yaml.ScalarEvent)]
-    return any(one.start_mark.index == node.start_mark.index and one.anchor in aliases for one in scalars)
+    return any(
+        scalar.start_mark.index == node.start_mark.index and scalar.anchor in aliases for scalar in scalars
+    )

@@ -1,4 +1,4 @@
-"""Reading one machine's configuration by what it means, not by where it is written."""
+"""Read settings from a machine config, regardless of which document defines them."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from meshlab.live.talos.pki import CertificateAndKey
 
 
 class ConfigView:
-    """A machine configuration's documents, with the questions that a machine asks of them. Never shows its content."""
+    """Accessors for the documents of a machine config. The repr omits their content."""
 
     def __init__(self, documents: list[Mapping[str, Any]]) -> None:
         self._documents = documents
@@ -28,18 +28,18 @@ class ConfigView:
         return f"ConfigView({self.role}, {len(self._documents)} documents)"
 
     def at(self, path: str) -> Any:
-        """Give the value at a dotted path of the v1alpha1 document, or None."""
+        """Return the value at a dotted path in the v1alpha1 document, or None."""
         value: Any = self.main
         for part in path.split("."):
             value = value.get(part) if isinstance(value, Mapping) else None
         return value
 
     def documents_of(self, kind: str) -> list[Mapping[str, Any]]:
-        """Give every document of a kind."""
+        """Return all documents of a kind."""
         return [document for document in self._documents if document.get("kind") == kind]
 
     def document(self, kind: str) -> Mapping[str, Any] | None:
-        """Give the document of a kind, or None."""
+        """Return the first document of a kind, or None."""
         return next(iter(self.documents_of(kind)), None)
 
     @property
@@ -54,7 +54,7 @@ class ConfigView:
 
     @property
     def hostname(self) -> str | None:
-        """The hostname set, None when Talos makes one up."""
+        """The configured hostname, or None if Talos generates one."""
         name = (self.document("HostnameConfig") or {}).get("hostname") or self.at("machine.network.hostname")
         return str(name) if name else None
 
@@ -70,13 +70,13 @@ class ConfigView:
 
     @property
     def kubernetes_version(self) -> str:
-        """The version of its kubelet, ``v1.36.3``; empty when Talos' own default is left."""
+        """The kubelet version, such as ``v1.36.3``. Empty if the Talos default applies."""
         image = str(self.at("machine.kubelet.image") or "").partition("@")[0]
         return image.rpartition("/")[2].partition(":")[2]
 
     @property
     def kubespan(self) -> Mapping[str, Any]:
-        """The mesh's settings, empty when it is off."""
+        """The KubeSpan settings. Empty if there are none."""
         return self.document("KubeSpanConfig") or self.at("machine.network.kubespan") or {}
 
     @property
@@ -97,33 +97,32 @@ class ConfigView:
         return [str(endpoint) for endpoint in document.get("extraAnnouncedEndpoints") or []]
 
     def trusted(self, part: Literal["machine", "cluster"]) -> str:
-        """Give the authorities that count for the Talos API (machine) or for Kubernetes (cluster), as one PEM text.
+        """Return the PEM CA bundle for the Talos API (machine) or Kubernetes (cluster).
 
-        These are the one that issues certificates, and those that are accepted beside it while one follows another.
+        It contains the issuing CA and the additional CAs accepted during a rotation.
         """
-        beside = [base64.b64decode(str(one["crt"])).decode() for one in self.at(f"{part}.acceptedCAs") or []]
-        return "\n".join([self._pem(f"{part}.ca.crt"), *beside])
+        accepted = [
+            base64.b64decode(str(entry["crt"])).decode() for entry in self.at(f"{part}.acceptedCAs") or []
+        ]
+        return "\n".join([self._pem(f"{part}.ca.crt"), *accepted])
 
     def authority(self, path: str) -> CertificateAndKey | None:
-        """Give the authority at a path (``machine.ca``, ``cluster.ca``, ``cluster.etcd.ca``, ``cluster.aggregatorCA``).
-
-        None when the key is not there, as on a worker.
-        """
+        """Return the CA at a path such as ``machine.ca``, or None if its key is absent, as on a worker."""
         if not self.at(f"{path}.key"):
             return None
         return CertificateAndKey(self._pem(f"{path}.crt"), Secret(self._pem(f"{path}.key"), name=path))
 
     def certificate(self, path: str) -> str | None:
-        """Give the PEM certificate at ``<path>.crt``, or None."""
+        """Return the PEM certificate at ``<path>.crt``, or None."""
         return self._pem(f"{path}.crt") if self.at(f"{path}.crt") else None
 
     def secret(self, path: str) -> Secret[str] | None:
-        """Give a text at a path as a secret, or None."""
+        """Return the string at a path as a secret, or None."""
         value = self.at(path)
         return Secret(str(value), name=path) if value else None
 
     def pem_secret(self, path: str) -> Secret[str] | None:
-        """Give a base64 PEM at a path (``cluster.serviceAccount.key``) decoded, as a secret, or None."""
+        """Decode the base64 PEM at a path such as ``cluster.serviceAccount.key``, or return None."""
         return Secret(self._pem(path), name=path) if self.at(path) else None
 
     def _pem(self, path: str) -> str:

@@ -59,9 +59,9 @@ class BlockDevice:
 
     @property
     def contents(self) -> tuple[str, ...]:
-        """What wiping the disk is known to destroy. Whole-disk NTFS or mdraid is not detected."""
-        whole = (self.signature,) if self.signature and self.signature != "gpt" else ()
-        return (*whole, *(partition.label for partition in self.partitions))
+        """The known data that wiping the disk would destroy. Whole-disk NTFS or mdraid is not detected."""
+        disk_format = (self.signature,) if self.signature and self.signature != "gpt" else ()
+        return (*disk_format, *(partition.label for partition in self.partitions))
 
     @property
     def gaps(self) -> list[int]:
@@ -108,9 +108,13 @@ def read_disks(client: TalosClient) -> tuple[BlockDevice, ...]:
                 if parent == disk.dev_path and path not in probed
             )
             + tuple(
-                Partition(one.partition_label or one.label or one.name or one.dev_path, one.offset, one.size)
-                for one in volumes
-                if one.parent_dev_path == disk.dev_path
+                Partition(
+                    volume.partition_label or volume.label or volume.name or volume.dev_path,
+                    volume.offset,
+                    volume.size,
+                )
+                for volume in volumes
+                if volume.parent_dev_path == disk.dev_path
             ),
             symlinks=tuple(disk.symlinks),
         )

@@ -1,4 +1,4 @@
-"""What a call to a machine can end in."""
+"""The exception for failed Talos API calls."""
 
 from __future__ import annotations
 
@@ -11,16 +11,15 @@ class TalosError(LiveError):
     Attributes
     ----------
     code
-        gRPC code by name, ``FAILED_PRECONDITION``, ``ALREADY_EXISTS``…; ``UNAVAILABLE`` and ``DEADLINE_EXCEEDED`` mean
-        that nothing is known about what happened.
+        The gRPC status name, such as ``FAILED_PRECONDITION``. See also `outcome_unknown`.
     message
-        The machine's own words.
+        The error message from Talos.
     node
-        The machine that was asked, as its caller named it.
+        The target machine, as passed by the caller.
     silent
-        Whether the time ran out, as it does at a machine without power; a refusal is an answer.
+        Whether the call timed out, as with a powered-off machine. False for a refused connection.
     distrust
-        Whether the two sides did not take each other's certificates.
+        Whether either side rejected the other's certificate.
     """
 
     def __init__(

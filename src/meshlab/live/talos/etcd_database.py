@@ -1,4 +1,4 @@
-"""What a copy of etcd is: a snapshot, which has its hash at the end, or the bare database file of a member."""
+"""Validate an etcd backup: a snapshot with a trailing hash, or a member's raw database file."""
 
 from __future__ import annotations
 
@@ -10,19 +10,19 @@ from typing import Literal
 Kind = Literal["snapshot", "database"]
 
 _PAGE = 512
-"""etcd's database is a number of whole pages; a snapshot has 32 bytes more (etcd v3.6, etcdutl/snapshot)."""
+"""The database size is a multiple of this. A snapshot adds a 32-byte hash (etcd v3.6, etcdutl/snapshot)."""
 _HASH = 32
 _BOLT = (0xED0CDAED).to_bytes(4, "little")
 """bbolt's magic number, 16 bytes into the file (go.etcd.io/bbolt v1.4 db.go)."""
 
 
 class NotEtcd(ValueError):
-    """It is no copy of etcd, or one that was cut off or altered; says which."""
+    """The data is not an etcd backup, or is truncated or corrupt."""
 
 
 @dataclass
 class Examined:
-    """Pieces of a copy, looked at as they pass by; `kind` is known when all have passed."""
+    """An iterable that hashes a backup's chunks while passing them through. Read `kind` after consuming it."""
 
     pieces: Iterable[bytes]
     size: int = 0
@@ -33,23 +33,17 @@ class Examined:
         self._head = b""
 
     def __iter__(self) -> Iterator[bytes]:
-        for piece in self.pieces:
-            self.size += len(piece)
-            self._head = (self._head + piece)[:20] if len(self._head) < 20 else self._head
-            held = self._tail + piece
-            self._tail = held[-_HASH:]
-            self._digest.update(held[: len(held) - len(self._tail)])
-            yield piece
+        for chunk in self.pieces:
+            self.size += len(chunk)
+            self._head = (self._head + chunk)[:20] if len(self._head) < 20 else self._head
+            buffered = self._tail + chunk
+            self._tail = buffered[-_HASH:]
+            self._digest.update(buffered[: len(buffered) - len(self._tail)])
+            yield chunk
 
     @property
     def kind(self) -> Kind:
-        """What it is.
-
-        Raises
-        ------
-        NotEtcd
-            It is neither, or a snapshot whose hash is another.
-        """
+        """The backup format. Raises `InvalidEtcdBackupError` for an unknown format or a hash mismatch."""
         if self._head[16:20] != _BOLT:
             raise NotEtcd("not an etcd snapshot: create one with `talosctl etcd snapshot`")
         if self.size % _PAGE == 0:

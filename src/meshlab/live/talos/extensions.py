@@ -16,7 +16,7 @@ _GENERATED_ENTRIES = frozenset({SCHEMATIC_ENTRY, "modules.dep", "embedded-config
 
 @dataclass(frozen=True)
 class Extensions:
-    """What a booted image adds to stock Talos.
+    """The additions of a booted image to stock Talos.
 
     `schematic` is empty unless Image Factory customized the image. A schematic can also set kernel arguments and a
     board overlay, so it matters even without `names`.
@@ -49,5 +49,5 @@ def read_extensions(client: Any) -> Extensions:
 
 def schematic_of(image: str) -> str:
     """Return the schematic ID in an installer's name, on any registry; empty for none or the empty schematic."""
-    found = re.search(r"/([0-9a-f]{64})(?:[:@]|$)", image)
-    return found[1] if found and found[1] != EMPTY_SCHEMATIC else ""
+    match = re.search(r"/([0-9a-f]{64})(?:[:@]|$)", image)
+    return match[1] if match and match[1] != EMPTY_SCHEMATIC else ""

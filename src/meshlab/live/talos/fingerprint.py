@@ -1,7 +1,7 @@
-"""By what a machine without a configuration is known: the fingerprint of its certificate, which its console names.
+"""Certificate fingerprints, which identify a machine in maintenance mode and appear on its console.
 
-As in Talos (siderolabs/crypto ``SPKIFingerprint``): SHA-256 of the certificate's SubjectPublicKeyInfo, in base64.
-A machine makes itself a new certificate at each boot, so that a fingerprint is good until the next one.
+A fingerprint is the base64 SHA-256 of the SubjectPublicKeyInfo (siderolabs/crypto ``SPKIFingerprint``). It
+changes on every boot, because the machine generates a new certificate.
 """
 
 from __future__ import annotations
@@ -11,11 +11,11 @@ import hashlib
 import re
 
 _ANNOUNCED = re.compile(r'server certificate issued \{[^{}]*"fingerprint": "([A-Za-z0-9+/]{43}=)"')
-"""What the maintenance service of Talos 1.12 and 1.13 writes on the console."""
+"""The console message of the maintenance service in Talos 1.12 and 1.13."""
 
 
 def fingerprint(certificate: bytes) -> str:
-    """Give the fingerprint of a certificate (DER)."""
+    """Return the fingerprint of a DER certificate."""
     from cryptography import x509
     from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
@@ -25,6 +25,6 @@ def fingerprint(certificate: bytes) -> str:
 
 
 def on_console(text: str) -> str:
-    """Give the fingerprint that a machine's console named last; empty where it has named none yet."""
-    named = _ANNOUNCED.findall(text)
-    return str(named[-1]) if named else ""
+    """Return the last fingerprint in console output, or an empty string."""
+    matches = _ANNOUNCED.findall(text)
+    return str(matches[-1]) if matches else ""

@@ -1,4 +1,4 @@
-"""The configuration of one machine, as ``talosctl gen config`` writes it for that minor of Talos (facts: §4.1-§4.5)."""
+"""Generate a machine config as ``talosctl gen config`` does for the cluster's Talos minor version."""
 
 from __future__ import annotations
 
@@ -18,17 +18,16 @@ Document = dict[str, Any]
 
 
 def machine_config(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings) -> Secret[str]:
-    """Write the multi-document configuration of one machine.
+    """Generate and validate the multi-document config of one machine.
 
-    A worker's configuration holds no CA key and nothing of etcd; a control plane's holds them all. The text is
-    checked with :func:`meshlab.live.talos.config_schema.validation.validate` before it is given out.
+    Only a control-plane node's config contains CA keys and etcd settings.
 
     Raises
     ------
     meshlab.live.talos.config_schema.validation.ConfigError
-        The settings make no valid configuration; says which setting.
+        A setting makes the config invalid.
     meshlab.live.talos.config_schema.minors.UnknownTalos
-        Nobody here knows how that Talos wants it.
+        The Talos version is unsupported.
     """
     from meshlab.live.talos.config_schema.validation import validate
 
@@ -38,7 +37,7 @@ def machine_config(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSe
 
 
 def documents(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings) -> list[Document]:
-    """Give the documents of one machine's configuration as plain data (with secrets in clear)."""
+    """Return a machine's config documents as plain data, with unmasked secrets."""
     main: Document = {
         "version": "v1alpha1",
         "debug": False,
@@ -52,14 +51,14 @@ def documents(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSetting
 
 
 def shared_documents(cluster: ClusterSettings) -> list[Document]:
-    """Give the documents beside the first that all machines of a cluster have: the mesh, where this Talos has one."""
+    """Return the cluster-wide extra documents: ``KubeSpanConfig``, if this Talos version has it."""
     if cluster.kubespan is None or not minor(cluster.talos_version).mesh_document:
         return []
     return [_document("KubeSpanConfig", **kubespan(cluster.kubespan))]
 
 
 def own_documents(node: NodeSettings) -> list[Document]:
-    """Give the documents beside the first that one machine has of its own: its name, volumes, endpoints."""
+    """Return a node's extra documents, such as its hostname, volumes and endpoints."""
     hostname = {"auto": "stable"} if node.hostname is None else {"auto": "off", "hostname": node.hostname}
     result = [_document("HostnameConfig", **hostname)]
     if node.extra_announced_endpoints:
@@ -110,8 +109,8 @@ def _machine(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings
         machine["nodeLabels"] = labels | dict(node.labels)
     if node.annotations:
         machine["nodeAnnotations"] = dict(node.annotations)
-    tainted = taint_settings(node)
-    return machine | tainted | {"kubelet": machine["kubelet"] | tainted.get("kubelet", {})}
+    taint_config = taint_settings(node)
+    return machine | taint_config | {"kubelet": machine["kubelet"] | taint_config.get("kubelet", {})}
 
 
 def taint_settings(node: NodeSettings) -> Document:
@@ -125,7 +124,7 @@ def taint_settings(node: NodeSettings) -> Document:
         return {}
     if node.role == "worker":
         return {"kubelet": {"extraConfig": {"registerWithTaints": taints}}}
-    return {"nodeTaints": {one["key"]: f"{one['value']}:{one['effect']}" for one in taints}}
+    return {"nodeTaints": {entry["key"]: f"{entry['value']}:{entry['effect']}" for entry in taints}}
 
 
 def _cluster(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings) -> Document:
@@ -178,13 +177,13 @@ def _cluster(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings
 
 
 def accepted(bundle: SecretsBundle, which: Authority) -> Document:
-    """Give what a configuration says of an authority that is accepted beside the one that issues; nothing without."""
-    beside = bundle.beside.get(which)
-    return {"acceptedCAs": [{"crt": encode(beside.authority.certificate)}]} if beside else {}
+    """Return the ``acceptedCAs`` entry during a CA rotation, and otherwise an empty dict."""
+    secondary = bundle.beside.get(which)
+    return {"acceptedCAs": [{"crt": encode(secondary.authority.certificate)}]} if secondary else {}
 
 
 def etcd_settings(cluster: ClusterSettings) -> Document:
-    """Give what a person decided of etcd: flags that are not its defaults, and where its members meet."""
+    """Return the user's etcd flags and advertised subnets."""
     content: Document = {}
     if cluster.etcd_extra_args:
         content["extraArgs"] = dict(cluster.etcd_extra_args)
@@ -213,7 +212,7 @@ def _pod_security() -> Document:
 
 
 def kubespan(settings: KubeSpanSettings) -> Document:
-    """Give the settings of the mesh as configurations have them."""
+    """Convert KubeSpan settings to machine config keys."""
     content: Document = {"enabled": True}
     if settings.advertise_kubernetes_networks:
         content["advertiseKubernetesNetworks"] = True

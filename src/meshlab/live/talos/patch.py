@@ -1,4 +1,4 @@
-"""Strategic merge patches of a machine configuration (facts: talos-omni-kubespan §4.6)."""
+"""Apply Talos strategic merge patches to a machine config."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ REPLACED_LISTS = frozenset({"podSubnets", "serviceSubnets", "auditPolicy", "port
 
 
 def patched(config: str, patches: list[str]) -> str:
-    """Give a multi-document configuration with each patch merged into it, in order."""
+    """Merge each patch into a multi-document config, in order."""
     documents = [document for document in yaml_text.load_all(config) if document is not None]
     for patch in patches:
         for document in yaml_text.load_all(patch):

@@ -1,4 +1,4 @@
-"""Certificate authorities and certificates as Talos makes them (facts: talos-omni-kubespan §1.5, §4.3).
+"""Create CAs and certificates in the same form as Talos v1.13.9.
 
 Times are timezone-aware; lifetimes are :class:`datetime.timedelta`.
 """
@@ -21,10 +21,10 @@ CA_LIFETIME = timedelta(hours=87600)
 ADMIN_LIFETIME = timedelta(days=365)
 NODE_LIFETIME = timedelta(hours=24)
 
-# Clocks of machines differ; Talos dates certificates from "now", this margin spares a race on one machine.
+# Talos does not backdate certificates. This margin tolerates small clock differences.
 BACKDATE = timedelta(minutes=1)
 RENEWAL = timedelta(days=30)
-"""How long before its end a certificate of ours is renewed."""
+"""How long before expiry a certificate is renewed."""
 
 KeyKind = Literal["ecdsa", "ed25519", "rsa"]
 Usage = Literal["server", "client", "both"]
@@ -71,7 +71,7 @@ def key_pem(key: Any, *, name: str = "") -> Secret[str]:
 
 
 def standard_key_pem(key: Secret[str]) -> Secret[str]:
-    """Give the same key under a PEM label that OpenSSL knows."""
+    """Return the key with a PEM label that OpenSSL recognizes."""
     return Secret(key.reveal().replace(ED25519_LABEL, "PRIVATE KEY"), name=key.name)
 
 
@@ -80,8 +80,8 @@ def load_key(key: Secret[str], *, used: bool = True) -> Any:
 
     Parameters
     ----------
-    used
-        Whether anything is done with it. Only then are the primes of an RSA key tested, which takes half a second.
+    validate_rsa
+        Test the primes of an RSA key, which takes half a second. Skip this only if the key will not be used.
 
     Raises
     ------
@@ -114,7 +114,7 @@ def load_certificate(pem: str) -> x509.Certificate:
 
 
 def made_by(pem: str, authorities: str) -> bool:
-    """Whether one of some authorities (a PEM text) issued a certificate."""
+    """Return whether a CA in the PEM bundle `authorities` issued the certificate."""
     from cryptography import x509
     from cryptography.exceptions import InvalidSignature
 
@@ -129,32 +129,35 @@ def made_by(pem: str, authorities: str) -> bool:
 
 
 def prints(pem: str) -> frozenset[str]:
-    """Give the SHA-256 of each certificate of a text; empty where it has none."""
+    """Return the SHA-256 fingerprint of each certificate in a PEM bundle."""
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes
 
     try:
-        found = x509.load_pem_x509_certificates(pem.encode())
+        certificates = x509.load_pem_x509_certificates(pem.encode())
     except ValueError:
         return frozenset()
-    return frozenset(one.fingerprint(hashes.SHA256()).hex() for one in found)
+    return frozenset(certificate.fingerprint(hashes.SHA256()).hex() for certificate in certificates)
 
 
 def expiry(pem: str) -> datetime:
-    """Give when a certificate ends."""
+    """Return a certificate's expiry time."""
     return load_certificate(pem).not_valid_after_utc
 
 
 def ends_soon(pem: str) -> str:
-    """Give the day on which a certificate ends where it is to be renewed, from a month before; "" where not yet."""
+    """Return the expiry date if it is less than `RENEWAL_WINDOW` away, and otherwise an empty string."""
     end = expiry(pem)
     return f"{end:%Y-%m-%d}" if end - datetime.now(UTC) < RENEWAL else ""
 
 
 def renewed_from(pem: str) -> datetime:
-    """Give from when on a certificate of a server of ours is renewed: when a third of its life is left."""
-    known = load_certificate(pem)
-    return known.not_valid_after_utc - (known.not_valid_after_utc - known.not_valid_before_utc) / 3
+    """Return when a server certificate is due for renewal: with a third of its lifetime left."""
+    certificate = load_certificate(pem)
+    return (
+        certificate.not_valid_after_utc
+        - (certificate.not_valid_after_utc - certificate.not_valid_before_utc) / 3
+    )
 
 
 def _subject(organizations: Sequence[str], common_name: str) -> x509.Name:
@@ -199,7 +202,7 @@ def _pem(certificate: x509.Certificate) -> str:
 def new_authority(
     kind: KeyKind, *, organization: str = "", common_name: str = "", lifetime: timedelta = CA_LIFETIME
 ) -> CertificateAndKey:
-    """Make a self-signed authority: 10 years, 128-bit random serial, random 20-byte key identifier, both usages."""
+    """Create a self-signed CA for server and client use, with a random serial and key identifier."""
     from cryptography import x509
     from cryptography.x509.oid import ExtendedKeyUsageOID
 
@@ -238,7 +241,7 @@ def issue(
     lifetime: timedelta = NODE_LIFETIME,
     now: datetime | None = None,
 ) -> CertificateAndKey:
-    """Issue a certificate with a new key of the authority's kind.
+    """Issue a certificate with a new key of the same type as the CA's.
 
     Parameters
     ----------
@@ -268,10 +271,8 @@ def issue(
         "client": [ExtendedKeyUsageOID.CLIENT_AUTH],
         "both": [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH],
     }[usage]
-    alternative: list[x509.GeneralName] = [
-        x509.IPAddress(ipaddress.ip_address(a)) for a in dict.fromkeys(addresses)
-    ]
-    alternative += [x509.DNSName(name) for name in dict.fromkeys(names)]
+    sans: list[x509.GeneralName] = [x509.IPAddress(ipaddress.ip_address(a)) for a in dict.fromkeys(addresses)]
+    sans += [x509.DNSName(name) for name in dict.fromkeys(names)]
     builder = (
         x509.CertificateBuilder()
         .subject_name(_subject(organizations, common_name))
@@ -285,10 +286,10 @@ def issue(
         .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
         .add_extension(_authority_key_identifier(ca), critical=False)
     )
-    if alternative:
+    if sans:
         # RFC 5280, 4.2.1.6, which Python enforces from 3.13: without a subject, the extension is critical.
         critical = not (organizations or common_name)
-        builder = builder.add_extension(x509.SubjectAlternativeName(alternative), critical=critical)
+        builder = builder.add_extension(x509.SubjectAlternativeName(sans), critical=critical)
     certificate = builder.sign(ca_key, _signature_hash(ca_key))
     return CertificateAndKey(
         _pem(certificate), key_pem(key, name=f"key of {common_name or ','.join(organizations)}")
@@ -298,7 +299,7 @@ def issue(
 def self_signed(
     common_name: str, *, addresses: Sequence[str] = (), names: Sequence[str] = ()
 ) -> CertificateAndKey:
-    """Make a server certificate that nobody vouches for, as a machine in maintenance mode shows."""
+    """Create a server certificate from a throwaway CA, like that of a machine in maintenance mode."""
     return issue(
         new_authority("ed25519", common_name="maintenance"),
         usage="server",
@@ -319,14 +320,14 @@ def _authority_key_identifier(ca: x509.Certificate) -> x509.AuthorityKeyIdentifi
 
 
 def organizations(certificate: x509.Certificate) -> list[str]:
-    """Give the subject's organizations (the roles, on the Talos API)."""
+    """Return the subject's organizations, which the Talos API treats as roles."""
     from cryptography.x509.oid import NameOID
 
     return [str(part.value) for part in certificate.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)]
 
 
 def extended_usages(certificate: x509.Certificate) -> list[str]:
-    """Give the extended key usages as dotted numbers."""
+    """Return the extended key usages as dotted OIDs."""
     from cryptography import x509
 
     try:

@@ -1,4 +1,4 @@
-"""The COSI resource types of Talos that meshlab reads, with their namespace and typed spec (facts: §2)."""
+"""The Talos COSI resource types that meshlab reads (siderolabs/talos v1.13.9, ``pkg/machinery/resources``)."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from meshlab.live import yaml_text
 
 @dataclass(frozen=True)
 class ResourceType:
-    """One type of resource.
+    """The definition of a COSI resource type.
 
     Attributes
     ----------
     name
         Full type, ``KubeSpanPeerStatuses.kubespan.talos.dev``.
     namespace
-        Where it usually is.
+        The default namespace.
     module, message
         The generated module (without ``_pb2``) and the message of its spec; empty when only YAML is read.
     aliases
@@ -55,7 +55,7 @@ MACHINE_CONFIG = ResourceType(
     "MachineConfigs.config.talos.dev", "config", "talos_config", "MachineConfigSpec", sensitive=True
 )
 ACTIVE_CONFIG, PERSISTENT_CONFIG = "v1alpha1", "persistent"
-"""Ids of the machine's configuration: the one that it runs with, and the one that was last written to its disk."""
+"""Resource IDs of the running config and of the config last written to disk."""
 VERSION = ResourceType(
     "Versions.runtime.talos.dev",
     "runtime",
@@ -366,7 +366,7 @@ TALOS_TYPES: Mapping[str, ResourceType] = {
 
 
 def known_type(name: str) -> ResourceType | None:
-    """Find a type by its full name, its plural, or a short name, whatever the case."""
+    """Find a type by its full name, plural or alias, ignoring case."""
     wanted = name.lower()
     for kind in TALOS_TYPES.values():
         if wanted in (kind.name.lower(), kind.plural.lower(), *kind.aliases):
@@ -376,7 +376,7 @@ def known_type(name: str) -> ResourceType | None:
 
 @dataclass(frozen=True)
 class Resource:
-    """One resource as a machine (or Omni) gave it.
+    """A resource returned by Talos or Omni.
 
     Attributes
     ----------
@@ -399,7 +399,7 @@ class Resource:
     spec: Any = None
     yaml: str = ""
     finalizers: tuple[str, ...] = ()
-    """Who still holds a resource that is going."""
+    """The controllers that must finish before the resource can be destroyed."""
 
     @property
     def data(self) -> Any:

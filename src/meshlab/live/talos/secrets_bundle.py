@@ -1,4 +1,4 @@
-"""The secrets of one cluster, made once, as ``talosctl gen secrets`` makes and writes them (facts: §4.3)."""
+"""A cluster's secrets bundle, compatible with ``talosctl gen secrets``, and the stages of CA rotation."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class SecretsBundleError(MeshlabError, ValueError):
 
 
 Authority = Literal["os", "kubernetes"]
-"""The authorities that can be followed by another one: that of the Talos API, and that of Kubernetes."""
+"""The CAs that can be rotated: the Talos API's (``os``) and that of Kubernetes."""
 
 
 class UnsupportedConfiguration(SecretsBundleError):
@@ -43,7 +43,7 @@ class UnsupportedConfiguration(SecretsBundleError):
 
 @dataclass(frozen=True)
 class Beside:
-    """An authority that is accepted beside the one that issues: the next one, or the former."""
+    """A CA that is trusted but not issuing during a rotation: the old CA if `former`, otherwise the new one."""
 
     authority: CertificateAndKey
     former: bool
@@ -51,7 +51,7 @@ class Beside:
 
 @dataclass(frozen=True)
 class SecretsBundle:
-    """Everything secret about one cluster: whoever holds it can administer the cluster and read its mesh.
+    """All secrets of a cluster. They grant admin access and the ability to read its mesh.
 
     Attributes
     ----------
@@ -68,7 +68,7 @@ class SecretsBundle:
     service_account_key
         RSA key that signs service account tokens.
     beside
-        While one authority follows another: the one that is accepted beside it.
+        The secondary (trusted but not issuing) CA of each rotation in progress.
     """
 
     cluster_id: str
@@ -84,13 +84,13 @@ class SecretsBundle:
     beside: Mapping[Authority, Beside] = field(default_factory=dict)
 
     def issuing(self, which: Authority) -> CertificateAndKey:
-        """Give the authority that issues certificates now."""
+        """Return the CA that currently issues certificates."""
         return self.os if which == "os" else self.kubernetes
 
     def trusted(self, which: Authority) -> str:
-        """Give the certificates of all authorities that count now, the one that issues first, as one PEM text."""
-        more = self.beside.get(which)
-        return self.issuing(which).certificate + (more.authority.certificate if more else "")
+        """Return the PEM bundle of trusted CAs, starting with the issuing CA."""
+        secondary = self.beside.get(which)
+        return self.issuing(which).certificate + (secondary.authority.certificate if secondary else "")
 
     @classmethod
     def generate(cls) -> SecretsBundle:
@@ -125,9 +125,10 @@ class SecretsBundle:
                 "os": pair(self.os),
             },
         }
-        if self.beside:  # talosctl passes over what it does not know
+        if self.beside:  # talosctl ignores unknown keys
             document["beside"] = {
-                which: pair(one.authority) | {"former": one.former} for which, one in self.beside.items()
+                which: pair(entry.authority) | {"former": entry.former}
+                for which, entry in self.beside.items()
             }
         return Secret(yaml_text.dump(document), name="Talos secrets bundle")
 
@@ -141,13 +142,13 @@ class SecretsBundle:
             An entry is missing, as in a worker's, or not what it should be.
         """
         documents = yaml_text.load_all(text.reveal())
-        kinds = {str(one.get("kind")) for one in documents if isinstance(one, Mapping)}
+        kinds = {str(entry.get("kind")) for entry in documents if isinstance(entry, Mapping)}
         if newer := sorted(kinds & _DOCUMENTS_SINCE_1_14):
             raise UnsupportedConfiguration(
                 f"this cluster keeps its keys in documents of Talos 1.14 or later ({', '.join(newer)}),"
                 " which meshlab cannot import yet"
             )
-        main = next((one for one in documents if isinstance(one, Mapping) and "machine" in one), {})
+        main = next((entry for entry in documents if isinstance(entry, Mapping) and "machine" in entry), {})
         machine = main.get("machine") or {}
         cluster = main.get("cluster") or {}
         if cluster.get("aescbcEncryptionSecret"):
@@ -206,20 +207,20 @@ class SecretsBundle:
             os=_pair_at(document, "certs.os"),
             service_account_key=_key_at(document, "certs.k8sserviceaccount.key"),
             beside={
-                which: Beside(_pair_at(document, f"beside.{which}"), bool(said.get("former")))
-                for which, said in (document.get("beside") or {}).items()
+                which: Beside(_pair_at(document, f"beside.{which}"), bool(entry.get("former")))
+                for which, entry in (document.get("beside") or {}).items()
             },
         )
 
 
 def encode(value: Secret[str] | str) -> str:
-    """Give base64 of a PEM text, the way Talos writes certificates and keys."""
+    """Encode PEM text as base64, as Talos stores certificates and keys."""
     text = value.reveal() if isinstance(value, Secret) else value
     return base64.b64encode(text.encode()).decode()
 
 
 def pair(authority: CertificateAndKey) -> dict[str, str]:
-    """Give ``{crt, key}`` of an authority, encoded."""
+    """Return the base64 ``{crt, key}`` mapping for a CA."""
     return {"crt": encode(authority.certificate), "key": encode(authority.key)}
 
 
@@ -270,42 +271,40 @@ def _pair_at(document: Mapping[str, Any], path: str) -> CertificateAndKey:
 
 Turn = Literal["accepted", "issuing", "alone"]
 TURNS: tuple[Turn, ...] = get_args(Turn)
-"""What a new authority is after each turn, so that nobody is locked out on the way: accepted beside the old one;
-issuing, and the old one still accepted; alone (siderolabs/talos v1.13.9, ``pkg/rotate/pki``)."""
+"""The stages that rotate a CA without locking out clients (siderolabs/talos v1.13.9, ``pkg/rotate/pki``).
+
+The new CA is first only trusted, then issues while the old one is still trusted, and finally is the only CA.
+"""
 
 
 def turn_of(bundle: SecretsBundle, which: Authority) -> Turn:
-    """Give the last turn that was made; `alone` where no other authority is on its way."""
-    beside = bundle.beside.get(which)
-    return "alone" if beside is None else "issuing" if beside.former else "accepted"
+    """Return the last completed stage, or ``alone`` if no rotation is in progress."""
+    secondary = bundle.beside.get(which)
+    if secondary is None:
+        return "alone"
+    return "issuing" if secondary.former else "accepted"
 
 
 def turned(bundle: SecretsBundle, which: Authority, turn: Turn) -> SecretsBundle:
-    """Give the secrets after a turn.
-
-    Raises
-    ------
-    ValueError
-        The turn before it was not made.
-    """
+    """Return the bundle at the next rotation stage. Raise `ValueError` if `stage` is out of order."""
     if TURNS.index(turn) != (TURNS.index(turn_of(bundle, which)) + 1) % len(TURNS):
         raise ValueError(f"CA rotation cannot move from stage {turn_of(bundle, which)} to {turn}")
-    beside = dict(bundle.beside)
-    present = beside.pop(which, None)
+    secondary = dict(bundle.beside)
+    present = secondary.pop(which, None)
     if turn == "accepted":
-        beside[which] = Beside(_new_authority(which), former=False)
+        secondary[which] = Beside(_new_authority(which), former=False)
     elif turn == "issuing":
         assert present is not None
-        beside[which] = Beside(bundle.issuing(which), former=True)
+        secondary[which] = Beside(bundle.issuing(which), former=True)
         issuing = present.authority
         bundle = replace(bundle, os=issuing) if which == "os" else replace(bundle, kubernetes=issuing)
-    return replace(bundle, beside=beside)
+    return replace(bundle, beside=secondary)
 
 
 def newest(bundle: SecretsBundle, which: Authority) -> CertificateAndKey:
-    """Give the newest authority, which may not issue yet."""
-    beside = bundle.beside.get(which)
-    return beside.authority if beside and not beside.former else bundle.issuing(which)
+    """Return the newest CA, which may not be issuing yet."""
+    secondary = bundle.beside.get(which)
+    return secondary.authority if secondary and not secondary.former else bundle.issuing(which)
 
 
 def _new_authority(which: Authority) -> CertificateAndKey:

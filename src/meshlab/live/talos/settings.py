@@ -1,4 +1,4 @@
-"""What a person decides about a Talos cluster and each of its machines; everything else has Talos' own default."""
+"""The configurable settings of a Talos cluster and its nodes. All others keep their Talos defaults."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ DISCOVERY_ENDPOINT = "https://discovery.talos.dev/"
 
 @dataclass(frozen=True)
 class KubeSpanSettings:
-    """The mesh. There is no subnet to choose: it is computed from the cluster's id (facts §3.1)."""
+    """KubeSpan options. The subnet is not configurable, because Talos derives it from the cluster ID."""
 
     mtu: int | None = None
     allow_down_peer_bypass: bool = False
@@ -50,7 +50,7 @@ class UserVolume:
 
 @dataclass(frozen=True)
 class ClusterSettings:
-    """What all machines of a cluster have in common.
+    """The settings shared by all nodes of a cluster.
 
     Attributes
     ----------
@@ -61,9 +61,9 @@ class ClusterSettings:
     etcd_extra_args
         Flags for etcd (``heartbeat-interval``…).
     time_servers
-        Where all machines ask for the time; none: Talos' own default.
+        NTP servers. Empty selects the Talos default.
     flannel_policies
-        Whether kube-network-policies runs beside flannel; since Talos 1.13.
+        Whether to run kube-network-policies with flannel. Requires Talos 1.13.
     """
 
     name: str
@@ -87,20 +87,20 @@ class ClusterSettings:
     @property
     def pod_network(self) -> dict[str, object]:
         """``cluster.network.cni`` of the configuration."""
-        beside = {"flannel": {"kubeNetworkPoliciesEnabled": True}} if self.flannel_policies else {}
-        return {"name": self.cni, **beside}
+        options = {"flannel": {"kubeNetworkPoliciesEnabled": True}} if self.flannel_policies else {}
+        return {"name": self.cni, **options}
 
 
 @dataclass(frozen=True)
 class NodeSettings:
-    """What one machine has of its own.
+    """The settings of one node.
 
     Attributes
     ----------
     role
         ``controlplane`` or ``worker``.
     hostname
-        None: Talos makes a stable one up.
+        If None, Talos generates a stable hostname.
     install_disk
         Device to install to; on a cloud image nothing is installed, but the field is harmless.
     cert_sans

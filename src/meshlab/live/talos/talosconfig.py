@@ -1,4 +1,4 @@
-"""talosconfig: how a client finds and authenticates to machines (facts: talos-omni-kubespan §1.9)."""
+"""Read, write and issue talosconfig files, which hold a client's endpoints and credentials."""
 
 from __future__ import annotations
 
@@ -23,10 +23,9 @@ class TalosconfigError(MeshlabError, ValueError):
 
 @dataclass(frozen=True)
 class Talosconfig:
-    """One context of a talosconfig: endpoints, default nodes, the CA to trust and the client's certificate.
+    """One talosconfig context: endpoints, default nodes, the CA and the client certificate.
 
-    One that Omni wrote has none of the latter: its endpoint is Omni, and ``identity`` signs each call on behalf of
-    ``cluster``.
+    A context from Omni has no certificates. Its endpoint is Omni, and `identity` signs each call for `cluster`.
     """
 
     context: str

@@ -1,7 +1,7 @@
-"""TLS to a machine by OpenSSL, for gRPC, whose own TLS library refuses Ed25519 certificates - and Talos has no others.
+"""An OpenSSL tunnel for gRPC, whose TLS library rejects the Ed25519 certificates that Talos uses.
 
-gRPC speaks plain HTTP/2 to a unix socket in a directory that only this user may enter; what listens there opens one TLS
-connection to the machine for each connection it is given, and copies bytes both ways. All tunnels share one thread.
+gRPC sends plain HTTP/2 to a Unix socket in a private directory. Each connection to that socket is relayed over
+a TLS connection to the machine. All tunnels share one thread.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from meshlab.live.talos.talosconfig import Talosconfig
 
 
 def tls_context(config: Talosconfig | None) -> ssl.SSLContext:
-    """Give the context of a client: the config's certificate and authority, or no proof at all for maintenance mode."""
+    """Create a client TLS context from a talosconfig. None disables verification, for maintenance mode."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_alpn_protocols(["h2"])
@@ -41,7 +41,7 @@ def tls_context(config: Talosconfig | None) -> ssl.SSLContext:
 
 
 class _Loop:
-    """The one event loop, in a daemon thread, that all tunnels of this process live in."""
+    """The event loop that runs all tunnels, in a daemon thread."""
 
     _lock = threading.Lock()
     _loop: asyncio.AbstractEventLoop | None = None
@@ -59,7 +59,7 @@ class _Loop:
 
 @dataclass
 class _State:
-    """What the loop's side knows; apart from the tunnel so that the tunnel can be collected."""
+    """State shared with the event loop. It is separate so that the tunnel can be garbage-collected."""
 
     host: str
     port: int
@@ -77,26 +77,23 @@ class _State:
         self.heard_at = time.monotonic()
 
     def tell(self, problem: str, *, silent: bool = False, refused: bool = False) -> None:
-        """Says how a connection went. Until then it is known how the last one did: a new attempt changes nothing."""
+        """Record a connection's outcome. It remains visible while the next attempt is in progress."""
         self.problem = problem
         self.silent = silent
         self.refused = refused
 
 
 class TlsTunnel:
-    """A unix socket that leads, through TLS, to one machine.
+    """A Unix socket that is forwarded over TLS to one machine.
 
     Parameters
     ----------
-    host, port
-        Where to dial.
     context
         See :func:`tls_context`.
     server_name
-        The name or address that the machine's certificate must bear, None to accept any.
+        The name or address required in the machine's certificate. None accepts any.
     fingerprint
-        Of the one certificate that is accepted; empty: whichever the context accepts. Nothing is sent to who shows
-        another.
+        The pinned certificate fingerprint, if any. No data is sent to a server that does not match it.
     """
 
     def __init__(
@@ -117,42 +114,42 @@ class TlsTunnel:
 
     @property
     def target(self) -> str:
-        """What to hand to gRPC."""
+        """The gRPC target string."""
         return f"unix:{self._path}"
 
     @property
     def problem(self) -> str:
-        """Why the last connection could not be made; empty when it could."""
+        """The last connection's error message. Empty if it succeeded."""
         return self._state.problem
 
     @property
     def silent(self) -> bool:
-        """Whether the last connection was given up for want of any answer."""
+        """Whether the last connection timed out."""
         return self._state.silent
 
     @property
     def refused(self) -> bool:
-        """Whether the last connection failed because one side does not take the other's certificate."""
+        """Whether the last connection failed because either side rejected the other's certificate."""
         return self._state.refused
 
     def drop_if_silent(self, since: float) -> None:
-        """End every connection, unless the machine said anything since then (`time.monotonic`).
+        """Close all connections unless data has arrived after the monotonic time `since`.
 
-        One that is only slow keeps its connection: other calls go over it, and a handshake would make it slower.
+        A merely slow machine keeps its connection, because other calls share it and a handshake would add load.
         """
         state = self._state
         loop = _Loop.get()
 
         def drop() -> None:
             if state.listener is not None and state.heard_at < since:
-                if not state.problem:  # for the calls that end with it: nobody refused them
+                if not state.problem:  # report the interrupted calls as timed out, not refused
                     state.tell("no answer in time", silent=True)
                 state.listener.drop()
 
         loop.call_soon_threadsafe(drop)
 
     def close(self) -> None:
-        """End every connection and remove the socket. May be called twice."""
+        """Close all connections and remove the socket. Idempotent."""
         self._finalizer()
 
 
@@ -168,15 +165,15 @@ def _finish(state: _State, loop: asyncio.AbstractEventLoop, directory: str) -> N
 
 
 def _bound(path: str) -> socket.socket:
-    """Give a socket that can be dialled at once, before anybody accepts."""
-    made = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    """Create a socket that queues connections even before the event loop accepts them."""
+    server_socket = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
-        made.bind(path)
-        made.listen()
+        server_socket.bind(path)
+        server_socket.listen()
     except OSError:
-        made.close()
+        server_socket.close()
         raise
-    return made
+    return server_socket
 
 
 def _listen(state: _State, listening: socket.socket) -> None:
@@ -187,11 +184,11 @@ def _listen(state: _State, listening: socket.socket) -> None:
 
 
 async def _carry(state: _State, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    far: asyncio.StreamWriter | None = None
+    remote_writer: asyncio.StreamWriter | None = None
     try:
         try:
             async with asyncio.timeout(state.connect_timeout_s):
-                far_reader, far = await asyncio.open_connection(
+                remote_reader, remote_writer = await asyncio.open_connection(
                     state.host, state.port, ssl=state.context, server_hostname=state.server_name or ""
                 )
         except TimeoutError:
@@ -200,8 +197,8 @@ async def _carry(state: _State, reader: asyncio.StreamReader, writer: asyncio.St
             )
             return
         except ssl.SSLCertVerificationError as error:
-            why = f"the certificate of {state.host}:{state.port} is refused: {error.verify_message}"
-            state.tell(why, refused=True)
+            message = f"the certificate of {state.host}:{state.port} is refused: {error.verify_message}"
+            state.tell(message, refused=True)
             return
         except ssl.SSLError as error:
             state.tell(f"TLS with {state.host}:{state.port} failed: {error.reason}")
@@ -210,39 +207,39 @@ async def _carry(state: _State, reader: asyncio.StreamReader, writer: asyncio.St
             state.tell(f"cannot connect to {state.host}:{state.port}: {error.strerror or error}")
             return
         state.heard()
-        another = _another(state, far.get_extra_info("ssl_object"))
-        state.tell(another, refused=bool(another))
+        mismatch = _another(state, remote_writer.get_extra_info("ssl_object"))
+        state.tell(mismatch, refused=bool(mismatch))
         if state.refused:
             return
-        _notice_silence(far.get_extra_info("socket"))
+        _notice_silence(remote_writer.get_extra_info("socket"))
 
-        def broke(error: BaseException) -> None:
+        def on_error(error: BaseException) -> None:
             if isinstance(error, ssl.SSLError):
-                why = f"TLS with {state.host}:{state.port} failed: {error}"
-                state.tell(why, refused="ALERT" in (error.reason or ""))
+                message = f"TLS with {state.host}:{state.port} failed: {error}"
+                state.tell(message, refused="ALERT" in (error.reason or ""))
 
-        await both_ways((reader, writer), (far_reader, far), broke, state.heard)
+        await both_ways((reader, writer), (remote_reader, remote_writer), on_error, state.heard)
     finally:
-        for end in (writer, far):
-            if end is not None:
-                abort(end.transport)
+        for stream in (writer, remote_writer):
+            if stream is not None:
+                abort(stream.transport)
 
 
 def _another(state: _State, tls: ssl.SSLObject) -> str:
-    """Say that this is not the machine that was meant; nothing where it is, or where no fingerprint is known."""
+    """Return an error message if the certificate does not match the pinned fingerprint, or an empty string."""
     if not state.fingerprint:
         return ""
-    shown = fingerprint(tls.getpeercert(binary_form=True) or b"")
-    if shown == state.fingerprint:
+    actual = fingerprint(tls.getpeercert(binary_form=True) or b"")
+    if actual == state.fingerprint:
         return ""
     return (
-        f"{state.host}:{state.port} is not the expected machine: its certificate fingerprint is {shown}, not"
+        f"{state.host}:{state.port} is not the expected machine: its certificate fingerprint is {actual}, not"
         f" {state.fingerprint}"
     )
 
 
 def _notice_silence(connection: Any) -> None:
-    """Let the kernel end a connection whose other side has fallen silent, where it can."""
+    """Make the kernel drop the connection if the peer stops responding."""
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for option, value in (
         ("TCP_KEEPIDLE", 10),

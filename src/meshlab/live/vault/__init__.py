@@ -1,4 +1,4 @@
-"""Vault or OpenBao: a client of one server, and what is done with its unseal keys and its snapshots."""
+"""A Vault and OpenBao client, with rekeying and snapshot validation. Start with `client`."""
 
 from meshlab.live.vault.client import (
     Autopilot,

@@ -1,7 +1,7 @@
-"""A snapshot of Vault's raft group as a file: what it says of itself, and whether it is whole.
+"""Verify a Vault Raft snapshot and read its metadata.
 
-Source: hashicorp/raft-snapshot: a gzipped tar with ``meta.json``, ``state.bin`` and their checksums, ``SHA256SUMS``.
-What is in ``state.bin`` is encrypted with Vault's own keys.
+The format (hashicorp/raft-snapshot) is a gzipped tar of ``meta.json``, ``state.bin`` and ``SHA256SUMS``. The
+data in ``state.bin`` is encrypted with Vault's keys.
 """
 
 from __future__ import annotations
@@ -15,33 +15,26 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 PIECE = 1 << 16
-"""Bytes of a snapshot that are read at once."""
 
 
 class NotASnapshot(Exception):
-    """It is no snapshot of Vault, or not a whole one; the text says why."""
+    """The data is not a Vault snapshot, or is truncated or corrupt."""
 
 
 @dataclass(frozen=True)
 class Snapshot:
-    """What a snapshot says of itself: its place in raft's log, and when it was made (Unix time)."""
+    """A snapshot's Raft index and its Unix creation time."""
 
     index: int
     made: float
 
 
 def examined(pieces: Iterable[bytes]) -> Snapshot:
-    """Reads a snapshot to its end and gives what it says of itself.
-
-    Raises
-    ------
-    NotASnapshot
-        It is none, was cut off, or is not as it was written.
-    """
+    """Read a snapshot, verify its checksums and return its metadata. Raise `NotASnapshot` if it is invalid."""
     sums = dict[str, str]()
-    told = b""
+    checksum_file = b""
     index = 0
-    made = 0.0
+    created_at = 0.0
     try:
         with tarfile.open(fileobj=io.BufferedReader(_Pieces(iter(pieces)), PIECE), mode="r|gz") as archive:
             for member in archive:
@@ -49,29 +42,29 @@ def examined(pieces: Iterable[bytes]) -> Snapshot:
                 if content is None:
                     continue
                 digest = hashlib.sha256()
-                start = b""
-                while piece := content.read(PIECE):
-                    digest.update(piece)
-                    start = start or piece
+                first_chunk = b""
+                while chunk := content.read(PIECE):
+                    digest.update(chunk)
+                    first_chunk = first_chunk or chunk
                 sums[member.name] = digest.hexdigest()
                 if member.name == "meta.json":
-                    index, made = int(json.loads(start)["Index"]), float(member.mtime)
+                    index, created_at = int(json.loads(first_chunk)["Index"]), float(member.mtime)
                 if member.name == "SHA256SUMS":
-                    told = start
+                    checksum_file = first_chunk
     except (tarfile.TarError, EOFError, OSError, zlib.error, ValueError, KeyError, TypeError) as error:
         raise NotASnapshot(f"not a Vault snapshot ({error})") from None
-    lines = [line.split() for line in told.decode(errors="replace").splitlines()]
-    listed = {words[-1]: words[0] for words in lines if words}
-    if not {"meta.json", "state.bin"} <= listed.keys():
+    lines = [line.split() for line in checksum_file.decode(errors="replace").splitlines()]
+    expected_sums = {words[-1]: words[0] for words in lines if words}
+    if not {"meta.json", "state.bin"} <= expected_sums.keys():
         raise NotASnapshot("not a Vault snapshot, or truncated")
-    for name, wanted in listed.items():
-        if sums.get(name) != wanted:
+    for name, expected in expected_sums.items():
+        if sums.get(name) != expected:
             raise NotASnapshot(f"the snapshot is damaged: checksum mismatch for {name}")
-    return Snapshot(index, made)
+    return Snapshot(index, created_at)
 
 
 class _Pieces(io.RawIOBase):
-    """Pieces of bytes as a file that is read once."""
+    """A non-seekable file over an iterator of byte chunks."""
 
     def __init__(self, pieces: Iterator[bytes]) -> None:
         self._pieces = pieces
@@ -82,10 +75,10 @@ class _Pieces(io.RawIOBase):
 
     def readinto(self, buffer: memoryview) -> int:  # type: ignore[override]
         while not self._left:
-            piece = next(self._pieces, None)
-            if piece is None:
+            chunk = next(self._pieces, None)
+            if chunk is None:
                 return 0
-            self._left = piece
+            self._left = chunk
         size = min(len(buffer), len(self._left))
         buffer[:size], self._left = self._left[:size], self._left[size:]
         return size

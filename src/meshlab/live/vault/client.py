@@ -25,9 +25,9 @@ Kind = Literal[
 
 
 class VaultError(LiveError):
-    """Vault did not do what was asked; `kind` says how to react. Its text holds no token and no key.
+    """A failed Vault request. The message contains no tokens or keys.
 
-    ``unreachable``: nothing was done; ``unknown-outcome``: it may have been done (the answer was lost).
+    `kind` is ``unreachable`` if the request had no effect, and ``unknown-outcome`` if it may have had one.
     """
 
     def __init__(self, kind: Kind, message: str, server: str = "") -> None:
@@ -38,7 +38,7 @@ class VaultError(LiveError):
 
 @dataclass(frozen=True)
 class Health:
-    """What ``sys/health`` says of one server. Codes: 200 active, 429 standby, 501 not initialised, 503 sealed."""
+    """A server's ``sys/health`` response. Codes: 200 active, 429 standby, 501 not initialised, 503 sealed."""
 
     code: int
     initialized: bool
@@ -54,7 +54,7 @@ class Health:
 
 @dataclass(frozen=True)
 class Seal:
-    """The seal that a server was started with (``shamir``, ``awskms``); `migrating`: its data still has another one."""
+    """A server's seal type (``shamir``, ``awskms``), and whether it is sealed or has a seal migration pending."""
 
     kind: str
     sealed: bool
@@ -73,9 +73,9 @@ class RaftPeer:
 
 @dataclass(frozen=True)
 class AutopilotServer:
-    """What autopilot knows of one server: `status` is ``leader``, ``voter`` or ``non-voter``.
+    """A server's autopilot state.
 
-    `index` is how far it has followed raft's log, as it last said.
+    `status` is ``leader``, ``voter`` or ``non-voter``. `index` is its last reported Raft index.
     """
 
     node: str
@@ -98,7 +98,7 @@ class Autopilot:
 
 @dataclass(frozen=True)
 class InitKeys:
-    """What init gives once and never again; `migrations`: how often Vault had got another seal when these were kept."""
+    """The keys and root token that Vault returns only once. `migrations` counts seal migrations when stored."""
 
     unseal_keys: tuple[Secret[str], ...]
     recovery_keys: tuple[Secret[str], ...]
@@ -107,18 +107,12 @@ class InitKeys:
 
     @property
     def shares(self) -> tuple[Secret[str], ...]:
-        """The keys that people hold, whichever kind they are."""
+        """The unseal keys, or the recovery keys with auto-unseal."""
         return self.unseal_keys or self.recovery_keys
 
     @classmethod
     def parse(cls, reply: Secret[bytes]) -> InitKeys:
-        """Reads the bytes of an init reply.
-
-        Raises
-        ------
-        VaultError
-            They are no such reply; the bytes are not shown.
-        """
+        """Parse a ``sys/init`` response. Raise `VaultError`, without quoting it, if it is invalid."""
         try:
             data = json.loads(reply.reveal())
             return cls(
@@ -135,26 +129,26 @@ class InitKeys:
 
 
 INIT_TIMEOUT_S = 180.0
-"""Init answers after the first raft election (5-10 s with multiplier 5); who gives up earlier loses the only keys."""
+"""Init responds after the first Raft election (5-10 s with multiplier 5). A timeout would lose the keys."""
 
 
 class VaultClient:
-    """One Vault or OpenBao server.
+    """A client for one Vault or OpenBao server.
 
     Parameters
     ----------
     url
-        Its base URL.
+        The base URL.
     name
-        What errors call it (``vault-0``).
+        The server's name in error messages, such as ``vault-0``.
     token
-        Sent where given.
+        The Vault token, if any.
     tls
-        Verifies the server.
+        The context that verifies the server.
     timeout_s
-        Of connecting and of each read.
+        The connect and read timeout.
     dial
-        Opens the connections, where they do not lead to the URL's address; in the place of `tls`.
+        Opens TLS connections, for example through a port forward. Use this instead of `tls`.
     """
 
     def __init__(
@@ -181,7 +175,7 @@ class VaultClient:
             token=token.reveal_text() if token is not None else "",
             session=self._session,
             timeout=timeout_s,
-            # With a session of one's own, hvac overwrites nothing of it, but reads `verify` from here.
+            # hvac leaves a custom session unchanged, but takes `verify` from here.
             verify=True,
         )
 
@@ -195,11 +189,11 @@ class VaultClient:
         self.close()
 
     def close(self) -> None:
-        """Closes its connections."""
+        """Close the connections."""
         self._session.close()
 
     def with_token(self, token: Secret[str] | Secret[bytes]) -> VaultClient:
-        """Gives a client of the same server that sends this token."""
+        """Return a new client for the same server with another token."""
         return VaultClient(
             self.url,
             name=self.name,
@@ -212,13 +206,13 @@ class VaultClient:
     # -- state
 
     def health(self) -> Health:
-        """Gives the server's state; asked with GET, because hvac's HEAD ignores every parameter (facts 3.1).
+        """Return the server's health, using GET because hvac ignores all parameters for HEAD.
 
-        The question holds no secret, so a server whose certificate has ended is asked too.
+        The request needs no secret, so it also works if the server's certificate has expired.
         """
         with self._errors(changing=False):
-            answer = self._transport.of_anybody(lambda: self._client.sys.read_health_status(method="GET"))
-        return self._health(answer)
+            response = self._transport.of_anybody(lambda: self._client.sys.read_health_status(method="GET"))
+        return self._health(response)
 
     def _health(self, answer: Any) -> Health:
         if isinstance(answer, dict):
@@ -227,7 +221,7 @@ class VaultClient:
         else:
             code = answer.status_code
             data = _json(answer)
-        if code == 500 and "errors" in data:  # its own error: it is there
+        if code == 500 and "errors" in data:  # an error from Vault itself, so it is reachable
             raise VaultError("failed", "; ".join(map(str, data["errors"] or ()))[:300], self.name)
         if "initialized" not in data:
             raise VaultError(
@@ -243,11 +237,11 @@ class VaultClient:
         )
 
     def initialized(self) -> bool:
-        """Says whether the server belongs to an initialised Vault."""
+        """Return whether Vault is initialised."""
         with self._errors(changing=False):
             return bool(self._client.sys.read_init_status()["initialized"])
 
-    # -- once in a life
+    # -- initialisation
 
     def initialize(
         self,
@@ -257,31 +251,31 @@ class VaultClient:
         threshold: int = 3,
         auto_unseal: bool = False,
     ) -> InitKeys:
-        """Initialises Vault. The reply is the only copy of the keys: `keep` gets its bytes before they are read.
+        """Initialise Vault. The response is the only copy of the keys, so `keep` stores it before it is parsed.
 
         Raises
         ------
         VaultError
-            ``unknown-outcome`` where the answer was lost: then the keys may exist and be lost.
+            ``unknown-outcome`` if the response was lost, possibly along with the keys.
         """
         kind = "recovery" if auto_unseal else "secret"
         body = {f"{kind}_shares": shares, f"{kind}_threshold": threshold}
         with self._errors(changing=True):
             from hvac.adapters import RawAdapter
 
-            answer = RawAdapter.from_adapter(self._client.adapter).put(
+            response = RawAdapter.from_adapter(self._client.adapter).put(
                 "/v1/sys/init", json=body, timeout=INIT_TIMEOUT_S
             )
-            reply = Secret(bytes(answer.content), name="reply of Vault's init")
+            reply = Secret(bytes(response.content), name="reply of Vault's init")
         keep(reply)
         return InitKeys.parse(reply)
 
     # -- unseal, raft
 
     def unseal(self, keys: Iterable[Secret[str]], *, migrate: bool = False) -> bool:
-        """Submits unseal keys until the server is unsealed; says whether it is.
+        """Submit keys until the server is unsealed, and return whether it is.
 
-        With `migrate` they are also the word that its data is to get the seal that it was started with.
+        `migrate` also authorizes migration to the seal in the server's configuration.
         """
         with self._errors(changing=True):
             for key in keys:
@@ -290,38 +284,38 @@ class VaultClient:
         return False
 
     def asks_for(self) -> tuple[int, int]:
-        """Gives how many shares unseal the server, and of how many; zeros where it knows of no keys yet."""
+        """Return (threshold, total shares), or zeros if the server has no keys yet."""
         with self._errors(changing=False):
             status = self._client.sys.read_seal_status()
         return int(status["t"]), int(status["n"])
 
     def seal(self) -> Seal:
-        """Gives the seal that the server has."""
+        """Return the server's seal status."""
         with self._errors(changing=False):
             status = self._client.sys.read_seal_status()
         return Seal(str(status["type"]), bool(status["sealed"]), bool(status.get("migration")))
 
     def forget_keys(self) -> None:
-        """Makes the server forget the unseal keys that it was given so far."""
+        """Discard the unseal keys submitted so far."""
         with self._errors(changing=True):
             self._client.sys.submit_unseal_key(reset=True)
 
     def join(self, leader_url: str, *, ca_certificate: str = "") -> None:
-        """Makes this server join the raft group of another (where the config's retry_join does not)."""
+        """Join another server's Raft cluster, for setups without ``retry_join``."""
         with self._errors(changing=True):
             self._client.sys.join_raft_cluster(
                 leader_api_addr=leader_url, retry=True, leader_ca_cert=ca_certificate or None
             )
 
     def raft_peers(self) -> tuple[RaftPeer, ...]:
-        """Gives the members of the raft group."""
+        """Return the members of the Raft cluster."""
         with self._errors(changing=False):
             data = self._client.sys.read_raft_config()["data"]["config"]["servers"]
         peers = (RaftPeer(s["node_id"], s["address"], bool(s["leader"]), bool(s["voter"])) for s in data)
         return tuple(sorted(peers, key=lambda peer: peer.node))
 
     def autopilot(self) -> Autopilot:
-        """Gives autopilot's view; asked raw, because hvac has no call for it."""
+        """Return the autopilot state. hvac has no method for this endpoint."""
         data = self.read("sys/storage/raft/autopilot/state")
         servers = data.get("servers") or {}
         return Autopilot(
@@ -342,35 +336,35 @@ class VaultClient:
         )
 
     def configure_autopilot(self, **settings: object) -> None:
-        """Sets autopilot's configuration (``server_stabilization_time``, ``min_quorum``, …)."""
+        """Set autopilot options such as ``server_stabilization_time`` or ``min_quorum``."""
         self.write("sys/storage/raft/autopilot/configuration", settings)
 
     def remove_peer(self, node: str) -> None:
-        """Removes a member from the raft group."""
+        """Remove a member from the Raft cluster."""
         with self._errors(changing=True):
             self._client.sys.remove_raft_node(server_id=node)
 
     def step_down(self) -> None:
-        """Makes the active server give up its leadership."""
+        """Make the active server step down."""
         with self._errors(changing=True):
             self._client.sys.step_down()
 
     # -- configuration
 
     def audit_devices(self) -> tuple[str, ...]:
-        """Gives the paths of the audit devices."""
+        """Return the paths of the audit devices."""
         return self._listed(lambda: self._client.sys.list_enabled_audit_devices())
 
     def auth_methods(self) -> tuple[str, ...]:
-        """Gives the paths of the auth methods (``kubernetes/``, ``token/``)."""
+        """Return the paths of the auth methods, such as ``kubernetes/``."""
         return self._listed(lambda: self._client.sys.list_auth_methods())
 
     def engines(self) -> tuple[str, ...]:
-        """Gives the paths of the secrets engines (``kv/``, ``sys/``)."""
+        """Return the paths of the secrets engines, such as ``kv/``."""
         return self._listed(lambda: self._client.sys.list_mounted_secrets_engines())
 
     def policies(self) -> tuple[str, ...]:
-        """Gives the names of the policies."""
+        """Return the policy names."""
         with self._errors(changing=False):
             data = self._client.sys.list_policies()
         return tuple(sorted(data["data"]["policies"] if "data" in data else data["policies"]))
@@ -384,7 +378,7 @@ class VaultClient:
             self._client.sys.enable_auth_method(method_type=method)
 
     def configure_kubernetes_auth(self, host: str, ca_certificate: str = "") -> None:
-        """Tells the Kubernetes auth method which API server reviews its tokens."""
+        """Set the API server that the Kubernetes auth method uses for token reviews."""
         body: dict[str, object] = {"kubernetes_host": host}
         if ca_certificate:
             body["kubernetes_ca_cert"] = ca_certificate
@@ -407,18 +401,18 @@ class VaultClient:
             self._client.sys.enable_secrets_engine(backend_type=engine, path=path, options=options or None)
 
     def revoke_self(self) -> None:
-        """Revokes the token that this client sends; afterwards it is denied everything."""
+        """Revoke this client's token."""
         with self._errors(changing=True):
             self._client.auth.token.revoke_self()
 
     def read(self, path: str) -> dict[str, Any]:
-        """Gives the data at an API path, raw."""
+        """Return the data at an API path."""
         with self._errors(changing=False):
-            answer = self._client.adapter.get(f"/v1/{path}")
-        return data_of(answer)
+            response = self._client.adapter.get(f"/v1/{path}")
+        return data_of(response)
 
     def find(self, path: str) -> dict[str, Any]:
-        """Gives the data at an API path; nothing where there is none."""
+        """Return the data at an API path, or an empty dict if it does not exist."""
         try:
             return self.read(path)
         except VaultError as error:
@@ -427,42 +421,42 @@ class VaultClient:
             return {}
 
     def write(self, path: str, body: Mapping[str, object]) -> None:
-        """Writes to an API path, raw."""
+        """POST a JSON body to an API path."""
         with self._errors(changing=True):
             self._client.adapter.post(f"/v1/{path}", json=dict(body))
 
     def answer(self, method: str, path: str, body: Mapping[str, object] | None = None) -> Secret[bytes]:
-        """Gives the bytes that the server answers at an API path, unread: they may hold keys."""
+        """Send a request and return the unparsed body as a secret, because it may contain keys."""
         from hvac.adapters import RawAdapter
 
         with self._errors(changing=method != "GET"):
             raw = RawAdapter.from_adapter(self._client.adapter)
-            found = raw.request(method, f"/v1/{path}", json=dict(body) if body is not None else None)
-            return Secret(bytes(found.content), name=f"answer of {path}")
+            response = raw.request(method, f"/v1/{path}", json=dict(body) if body is not None else None)
+            return Secret(bytes(response.content), name=f"answer of {path}")
 
     # -- snapshots of the raft group
 
     def snapshot(self, *, timeout_s: float = 600.0) -> Iterator[bytes]:
-        """Gives everything that Vault holds, encrypted with its own keys: the archive that ``raft snapshot`` saves."""
+        """Stream a Raft snapshot. Its data is encrypted with Vault's keys."""
         from hvac.adapters import RawAdapter
 
         with self._errors(changing=False):
             raw = RawAdapter.from_adapter(self._client.adapter)
-            found = raw.get("/v1/sys/storage/raft/snapshot", stream=True, timeout=timeout_s)
-            yield from found.iter_content(PIECE)
+            response = raw.get("/v1/sys/storage/raft/snapshot", stream=True, timeout=timeout_s)
+            yield from response.iter_content(PIECE)
 
     def restore(self, pieces: Iterable[bytes], *, other_keys: bool = False, timeout_s: float = 600.0) -> None:
-        """Puts a snapshot in place of everything that Vault holds.
+        """Replace all of Vault's data with a snapshot.
 
         Parameters
         ----------
         other_keys
-            Also where it was made under other unseal keys; these are then the ones that open Vault.
+            Force the restore of a snapshot taken under different unseal keys, which are then needed to unseal.
 
         Raises
         ------
         VaultError
-            ``invalid``: it was made under other keys, or is damaged.
+            ``invalid`` if the snapshot is corrupt or its keys differ.
         """
         from hvac.adapters import RawAdapter
 
@@ -491,20 +485,20 @@ class VaultClient:
         except requests.exceptions.ConnectTimeout:
             raise VaultError("unreachable", "connection timed out", self.name) from None
         except requests.exceptions.SSLError as error:
-            begun = changing and self._dial is not None  # a dialled connection has its handshake behind it
+            maybe_sent = changing and self._dial is not None  # `dial` has already completed the handshake
             raise VaultError(
-                "unknown-outcome" if begun else "unreachable", f"TLS: {_cause(error)}", self.name
+                "unknown-outcome" if maybe_sent else "unreachable", f"TLS: {_cause(error)}", self.name
             ) from None
         except requests.exceptions.RequestException as error:
-            never_left = _refused(error) or not changing
-            kind: Kind = "unreachable" if never_left else "unknown-outcome"
+            had_no_effect = _refused(error) or not changing
+            kind: Kind = "unreachable" if had_no_effect else "unknown-outcome"
             raise VaultError(kind, f"no answer ({_cause(error)})", self.name) from None
         except hv.VaultError as error:
             raise VaultError(_kind(error, changing), _hvac_text(error), self.name) from None
 
 
 def data_of(answer: Mapping[str, Any]) -> dict[str, Any]:
-    """Gives what an answer tells, without its envelope; that may be nothing, and a few paths have no envelope."""
+    """Return a response's ``data``, which may be empty, or the entire response if it has no envelope."""
     return dict(answer["data"] or {}) if "data" in answer else dict(answer)
 
 
@@ -532,7 +526,7 @@ def _kind(error: Any, changing: bool) -> Kind:
 
 
 def _hvac_text(error: Any) -> str:
-    """Gives what the server said, in one line: of a list ("1 error occurred:") the items, which are the reasons.
+    """Return the server's error on one line, joining the items of a "1 error occurred:" list.
 
     hvac appends method and URL, and neither holds a secret here.
     """

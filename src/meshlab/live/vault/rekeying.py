@@ -1,8 +1,10 @@
-"""New unseal keys for a Vault that runs: the old ones are good until the new ones were shown to it.
+"""Rekey a running Vault. The old keys stay valid until the new ones are verified.
 
-Sources: openbao 2.7.2, ``sys/rotate/root`` and ``sys/rotate/recovery`` (since 2.4; the older paths are closed there);
-hashicorp/vault, ``sys/rekey`` and ``sys/rekey-recovery-key``, both with ``require_verification``. What is begun is in
-the memory of the active server only: with it, it is gone, and the old keys stay.
+Rekey progress exists only in the active server's memory, so losing that server cancels it.
+
+Sources: openbao 2.7.2, ``sys/rotate/root`` and ``sys/rotate/recovery`` (since 2.4; the older paths are
+disabled); hashicorp/vault, ``sys/rekey`` and ``sys/rekey-recovery-key``. Both are used with
+``require_verification``.
 """
 
 from __future__ import annotations
@@ -17,21 +19,21 @@ from meshlab.live.vault.client import VaultClient, VaultError, data_of
 
 OF_UNSEALING = ("sys/rotate/root", "sys/rekey")
 OF_RECOVERY = ("sys/rotate/recovery", "sys/rekey-recovery-key")
-"""Where unseal keys, and recovery keys, are changed: the newer path and the older one."""
+"""Each pair has the newer API path first."""
 
 
 @dataclass(frozen=True)
 class Begun:
-    """How far a change of keys is.
+    """The progress of a rekey.
 
     Parameters
     ----------
     nonce
-        Its name; empty where none is begun.
-    given
-        How many of the old keys were given.
-    waits
-        Whether new keys were made, and are waited for: until they are shown the old ones stay good.
+        Identifies the rekey. Empty if none is in progress.
+    keys_submitted
+        The number of old keys submitted so far.
+    awaits_verification
+        Whether new keys have been generated but not yet verified.
     """
 
     nonce: str = ""
@@ -40,14 +42,14 @@ class Begun:
 
 
 class Rekeying:
-    """The one change of keys that a Vault can have at a time.
+    """Controls Vault's rekey operation, of which only one can run at a time.
 
     Parameters
     ----------
     client
-        Of the active server, with a token that may do it.
+        A client for the active server, with a token that may rekey.
     recovery
-        Whether Vault unseals itself: its shares are recovery keys then.
+        Rekey the recovery keys, for a Vault with auto-unseal.
     """
 
     def __init__(self, client: VaultClient, *, recovery: bool = False) -> None:
@@ -56,14 +58,16 @@ class Rekeying:
         self._path = ""
 
     def begun(self) -> Begun:
-        """Gives how far it is."""
-        told = self._ask("GET", "init")
-        if not told.get("started"):
+        """Return the progress of the current rekey."""
+        response = self._ask("GET", "init")
+        if not response.get("started"):
             return Begun()
-        return Begun(str(told["nonce"]), int(told.get("progress", 0)), bool(told.get("verification_nonce")))
+        return Begun(
+            str(response["nonce"]), int(response.get("progress", 0)), bool(response.get("verification_nonce"))
+        )
 
     def begin(self, shares: int, threshold: int) -> None:
-        """Begins one: `shares` new keys, any `threshold` of which are enough. Nothing changes by that."""
+        """Start a rekey to `shares` keys with a `threshold`. The current keys remain valid."""
         body: dict[str, object] = {
             "secret_shares": shares,
             "secret_threshold": threshold,
@@ -72,27 +76,19 @@ class Rekeying:
         self._ask("POST", "init", body)
 
     def make(self, keys: Iterable[Secret[str]]) -> tuple[Secret[str], ...]:
-        """Gives old keys until they are enough, and gives the new ones, which are not good yet.
-
-        Raises
-        ------
-        VaultError
-            ``invalid``: they are not the keys that are good now.
-        """
+        """Submit the current keys and return the new, unverified ones. Raise `VaultError` if they are rejected."""
         nonce = self.begun().nonce
         for key in keys:
-            told = self._ask("POST", "update", {"key": key.reveal(), "nonce": nonce})
-            if told.get("complete"):
-                return tuple(Secret(str(made), name="Vault unseal key") for made in told["keys_base64"])
+            response = self._ask("POST", "update", {"key": key.reveal(), "nonce": nonce})
+            if response.get("complete"):
+                return tuple(
+                    Secret(str(new_key), name="Vault unseal key") for new_key in response["keys_base64"]
+                )
         raise VaultError("invalid", "too few unseal keys to authorize the rekey", self._client.name)
 
     def show(self, keys: Iterable[Secret[str]]) -> None:
-        """Shows the new keys until they are enough: with the last one they are good, and the old ones no longer.
-
-        Raises
-        ------
-        VaultError
-            ``invalid``: they are not the new ones.
+        """Submit the new keys, which activates them and invalidates the old. Raise `VaultError` if they are
+        rejected.
         """
         nonce = str(self._ask("GET", "verify")["nonce"])
         for key in keys:
@@ -101,13 +97,13 @@ class Rekeying:
         raise VaultError("invalid", "too few new keys to verify the rekey of Vault", self._client.name)
 
     def cancel(self) -> None:
-        """Gives it up; the keys that were good before stay good. HashiCorp Vault wants to be told which one."""
+        """Cancel the rekey, keeping the current keys. HashiCorp Vault requires the nonce."""
         self._ask("DELETE", "init", {"nonce": self.begun().nonce})
 
     def good(self, keys: Iterable[Secret[str]]) -> bool:
-        """Says whether keys are shown to be those that are good now: it begins a change with them, and gives that up.
+        """Test keys by authorizing a rekey with them and then cancelling it.
 
-        No proves nothing: HashiCorp Vault answers wrong keys with 500, as it does any trouble of its own.
+        False is inconclusive, because HashiCorp Vault returns 500 for both wrong keys and internal errors.
         """
         self.begin(1, 1)
         try:
@@ -126,7 +122,7 @@ class Rekeying:
         return _data(self._client.answer(method, f"{self._path}/{what}", body))
 
     def _found(self) -> str:
-        """Gives the path that this server has."""
+        """Return the rekey path that this server supports."""
         newer, older = self._paths
         try:
             self._client.answer("GET", f"{newer}/init")

@@ -1,4 +1,4 @@
-"""How requests get to a Vault server: to its address, or over connections that somebody else opens."""
+"""HTTP transport for Vault, either direct or over caller-supplied connections such as port forwards."""
 
 from __future__ import annotations
 
@@ -11,27 +11,26 @@ from meshlab.live.kubernetes_transport import KubernetesError
 
 T = TypeVar("T")
 Dial = Callable[[bool], ssl.SSLSocket]
-"""Opens a connection, with its handshake done; told whether the server has to prove who it is."""
+"""Opens a connection and completes the TLS handshake. The argument enables certificate verification."""
 BUSY = (429, 500, 503)
-"""What an API server answers that would forward the port a moment later."""
+"""Transient API server errors when opening a port forward."""
 PAUSES_S = (0.1, 0.4)
-"""Seconds before each further try at such a server."""
 
 
 class NotDialled(Exception):
-    """No connection came about, so nothing was sent."""
+    """No connection was established, so nothing was sent."""
 
 
 class NotTrusted(NotDialled):
-    """The server answers, with a certificate that does not prove who it is."""
+    """The server's certificate failed verification."""
 
 
 class NotLetThrough(NotDialled):
-    """The Kubernetes API does not forward a port for these credentials; asking again changes nothing."""
+    """The Kubernetes credentials may not forward ports. Retrying does not help."""
 
 
 class Transport:
-    """A session of `requests` that takes its TLS from a context or its connections from a function, not from files."""
+    """A `requests` session that uses an in-memory TLS context or a dial function."""
 
     def __init__(self, tls: ssl.SSLContext | None, dial: Dial | None) -> None:
         import requests
@@ -46,13 +45,13 @@ class Transport:
         self.session.auth = self._without_token
 
     def _without_token(self, request: Any) -> Any:
-        """hvac sends its token with every request, also with those that need none."""
+        """Keep the token from an unverified server. hvac adds it even to requests that need none."""
         if not self._proven:
             request.headers.pop("X-Vault-Token", None)
         return request
 
     def of_anybody(self, ask: Callable[[], T]) -> T:
-        """Asks what is no secret; a server that is not trusted on a connection that serves for nothing else."""
+        """Send a non-secret request. If verification fails, retry without the token on a throwaway connection."""
         try:
             return ask()
         except NotTrusted:
@@ -85,7 +84,7 @@ def _adapter(tls: ssl.SSLContext | None, connect: Callable[[], ssl.SSLSocket] | 
     from requests.adapters import HTTPAdapter
     from urllib3.connection import HTTPSConnection
 
-    class Dialled(HTTPSConnection):
+    class DialledConnection(HTTPSConnection):
         def connect(self) -> None:
             assert connect is not None
             self.sock = connect()
@@ -97,7 +96,7 @@ def _adapter(tls: ssl.SSLContext | None, connect: Callable[[], ssl.SSLSocket] | 
 
         def build_connection_pool_key_attributes(self, request: Any, verify: Any, cert: Any = None) -> Any:
             host, pool = super().build_connection_pool_key_attributes(request, verify, cert)
-            # Leaves the context as it is: requests would load its own bundle of authorities into it.
+            # Prevent requests from loading its CA bundle into the context.
             for key in ("ca_certs", "ca_cert_dir", "cert_reqs", "cert_file", "key_file"):
                 pool.pop(key, None)
             pool["ssl_context"] = tls
@@ -107,13 +106,13 @@ def _adapter(tls: ssl.SSLContext | None, connect: Callable[[], ssl.SSLSocket] | 
             try:
                 return super().send(request, *args, **kwargs)
             except exceptions.ConnectionError as error:
-                # A forwarded port ends with its API server's connection, which says nothing of Vault.
+                # Retry a read once: a port forward can break because of the API server, with Vault healthy.
                 if connect is None or request.method != "GET" or isinstance(error, exceptions.Timeout):
                     raise
             return super().send(request, *args, **kwargs)
 
         def cert_verify(self, conn: Any, url: Any, verify: Any, cert: Any) -> None:
             if connect is not None:
-                conn.ConnectionCls = Dialled
+                conn.ConnectionCls = DialledConnection
 
     return Adapter()

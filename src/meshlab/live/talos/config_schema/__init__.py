@@ -1,1 +1,1 @@
-"""What each minor release of Talos takes as a machine configuration."""
+"""Validate machine configs for each supported Talos minor version. Start with `validation`."""

@@ -1,7 +1,7 @@
-"""The keys a Talos v1.13 machine configuration may have, as nested tables (facts: talos-omni-kubespan §4.1, §4.4).
+"""The keys allowed in a Talos v1.13 machine config, as nested tables.
 
-A table maps each allowed key to what may stand below it: another table, a list with the table of its elements, or None
-for "anything" (scalars, free maps, or structures of Kubernetes that Talos passes on unread).
+Each key maps to a nested table, to a list containing the table for its elements, or to None for unchecked
+values (scalars, free-form maps, and Kubernetes structures that Talos passes through).
 """
 
 from __future__ import annotations

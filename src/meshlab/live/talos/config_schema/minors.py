@@ -1,4 +1,4 @@
-"""What differs between the minor releases of Talos that meshlab can bring up: a row each, from their sources."""
+"""Differences between the Talos minor versions that meshlab can provision."""
 
 from __future__ import annotations
 
@@ -13,29 +13,29 @@ Number = tuple[int, int]
 
 
 class UnknownTalos(MeshlabError, ValueError):
-    """There is no configuration to be written for that version of Talos; says which there are, and what to do."""
+    """meshlab cannot generate a machine config for this Talos version."""
 
 
 @dataclass(frozen=True)
 class Minor:
-    """One minor release.
+    """The capabilities of one Talos minor version.
 
     Attributes
     ----------
     mesh_document
-        The mesh's settings are a `KubeSpanConfig` document (v1.13.9 pkg/machinery/config/contract.go,
-        KubeSpanMultidocConfig); before, they are in `machine.network.kubespan`.
-    own_maintenance_api
-        A machine without configuration runs a small server of its own (v1.12.11 internal/app/maintenance/server.go),
-        which tells its version to nobody but an administrator; since 1.13 it is the usual API, for readers.
-    lacking_documents
-        Kinds of documents that later minors have and this one refuses.
-    lacking_keys
-        Likewise keys, by their paths; those of a document begin with its kind.
-    listed_arguments
-        One of a program's `extraArgs` may have a list of values (v1.13.9 v1alpha1_types.go, Args).
-    lacking_services
-        Services of the API that later minors have.
+        KubeSpan is configured in a `KubeSpanConfig` document instead of `machine.network.kubespan`
+        (v1.13.9 pkg/machinery/config/contract.go, KubeSpanMultidocConfig).
+    separate_maintenance_api
+        Maintenance mode runs a separate server that reports its version only to admins
+        (v1.12.11 internal/app/maintenance/server.go). Since 1.13 it serves the regular API with the reader role.
+    unsupported_documents
+        Document kinds that were added in later versions.
+    unsupported_keys
+        Dotted key paths that were added later. Outside the v1alpha1 document they start with the kind.
+    allows_list_arguments
+        An `extraArgs` value may be a list (v1.13.9 v1alpha1_types.go, Args).
+    unsupported_services
+        gRPC services that were added later.
     """
 
     number: Number
@@ -87,20 +87,20 @@ LATER = (
     "since 1.14 the installer comes from Image Factory and no longer from ghcr.io, the configuration has documents of"
     " its own for Kubernetes, discovery and installation, and etcd is 3.7"
 )
-"""Why a later one is not simply the same (v1.14.0-rc.1 hack/release.toml)."""
+"""Source: v1.14.0-rc.1 hack/release.toml."""
 
 
 def mismatch(talos: str, kubernetes: str) -> str:
-    """Says that a Talos does not run a Kubernetes (`data/versions.csv`); nothing where it does, or the table lacks it.
+    """Return a message if `data/versions.csv` lists the two versions as incompatible, or an empty string.
 
-    Talos refuses a configuration with such an image (v1.12.6 and v1.13.9 v1alpha1_validation.go, RuntimeValidate), of
-    which `talosctl validate` says nothing.
+    Talos rejects such a config at runtime (v1.12.6 and v1.13.9 v1alpha1_validation.go, RuntimeValidate), but
+    `talosctl validate` accepts it.
     """
     for row in spans():
-        own = (row.what, row.needs, row.version) == ("talos", "kubernetes", numbers(talos)[:2])
-        if own and not row.has(numbers(kubernetes)[:2]):
-            runs = f"{written(row.lowest)} to {written(row.highest)}"
-            return f"Talos {talos} runs Kubernetes {runs}, and not {kubernetes}"
+        applies = (row.what, row.needs, row.version) == ("talos", "kubernetes", numbers(talos)[:2])
+        if applies and not row.has(numbers(kubernetes)[:2]):
+            supported_range = f"{written(row.lowest)} to {written(row.highest)}"
+            return f"Talos {talos} runs Kubernetes {supported_range}, and not {kubernetes}"
     return ""
 
 
@@ -118,21 +118,16 @@ def unmanaged(software: str, version: str) -> str:
 
 
 def minor(version: str) -> Minor:
-    """Gives what a version of Talos, such as ``v1.13.9``, is like.
-
-    Raises
-    ------
-    UnknownTalos
-        It is none of `MINORS`.
-    """
-    found = re.match(r"v?(\d+)\.(\d+)(?:\.|$)", version)
-    number = (int(found[1]), int(found[2])) if found else (0, 0)
+    """Return the capabilities of a version such as ``v1.13.9``. Raise `UnknownTalos` if it is unsupported."""
+    match = re.match(r"v?(\d+)\.(\d+)(?:\.|$)", version)
+    number = (int(match[1]), int(match[2])) if match else (0, 0)
     if number in MINORS:
         return MINORS[number]
-    known = " and ".join(f"{major}.{below}" for major, below in sorted(MINORS))
-    why = f": {LATER}" if number > max(MINORS) else ""
+    supported = " and ".join(f"{major}.{minor_number}" for major, minor_number in sorted(MINORS))
+    reason = f": {LATER}" if number > max(MINORS) else ""
     raise UnknownTalos(
-        f"Talos {version or '(no version)'} cannot be brought up{why}. meshlab writes configurations for Talos {known};"
+        f"Talos {version or '(no version)'} cannot be brought up{reason}."
+        f" meshlab writes configurations for Talos {supported};"
         " name a release of one of them in the spec (versions: talos). If the cluster already runs another version,"
         " keep that version in the spec and configure it with talosctl or Omni"
     )

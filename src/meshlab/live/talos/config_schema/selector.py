@@ -1,7 +1,8 @@
-"""Whether a disk selector is one that Talos takes: an expression of CEL about a disk that is true or false.
+"""Type-check a Talos disk selector, which is a boolean CEL expression.
 
-Known is what selectors are made of (v1.13.9 pkg/machinery/cel/celenv/celenv.go, DiskLocator): the fields of a disk,
-`system_disk`, sizes such as `100u * GB`, comparisons, `in`, `glob`, and questions to a text. The rest is refused.
+The supported subset follows v1.13.9 pkg/machinery/cel/celenv/celenv.go (DiskLocator): disk fields,
+`system_disk`, sizes such as `100u * GB`, comparisons, `in`, `glob` and string methods. Anything else is
+rejected.
 """
 
 from __future__ import annotations
@@ -39,11 +40,11 @@ _TOKEN = re.compile(
 
 
 class _Wrong(Exception):
-    """The expression is none that is known."""
+    """The expression is invalid or unsupported."""
 
 
 def problem(expression: str) -> str:
-    """Says what is wrong with a selector; nothing where Talos takes it.
+    """Return an error message for an invalid selector, or an empty string.
 
     Examples
     --------
@@ -60,20 +61,20 @@ def problem(expression: str) -> str:
 
 
 def _tokens(text: str) -> list[tuple[str, str]]:
-    found = []
-    at = 0
+    tokens = []
+    position = 0
     text = text.rstrip()
-    while at < len(text):
-        match = _TOKEN.match(text, at)
+    while position < len(text):
+        match = _TOKEN.match(text, position)
         if match is None:
-            raise _Wrong(f"cannot be read at {text[at : at + 20]!r}")
-        found.append((str(match.lastgroup), match[str(match.lastgroup)]))
-        at = match.end()
-    return found
+            raise _Wrong(f"cannot be read at {text[position : position + 20]!r}")
+        tokens.append((str(match.lastgroup), match[str(match.lastgroup)]))
+        position = match.end()
+    return tokens
 
 
 class _Reader:
-    """Reads an expression from the weakest operator to the strongest, and knows the kind of each part."""
+    """A recursive-descent parser whose methods return the CEL type of the expression they consume."""
 
     def __init__(self, tokens: list[tuple[str, str]]) -> None:
         self._tokens = [*tokens, ("end", "its end")]
@@ -90,7 +91,7 @@ class _Reader:
         return self._tokens[self._at]
 
     def _take(self, *signs: str) -> str:
-        """Takes the next sign if it is one of these; nothing if it is another."""
+        """Consume and return the next token if it is among `operators`. Otherwise return an empty string."""
         if self._next[1] in signs and self._next[0] in ("sign", "name"):
             self._at += 1
             return self._tokens[self._at - 1][1]
@@ -101,21 +102,21 @@ class _Reader:
             raise _Wrong(f"has {self._next[1]!r} where {sign!r} should be")
 
     def _joined(self, sign: str) -> str:
-        def part() -> str:
+        def parse_operand() -> str:
             return self._joined("&&") if sign == "||" else self._compared()
 
-        kind = part()
+        kind = parse_operand()
         while self._take(sign):
-            if (kind, part()) != ("bool", "bool"):
+            if (kind, parse_operand()) != ("bool", "bool"):
                 raise _Wrong(f"applies {sign} to a non-boolean")
         return kind
 
     def _compared(self) -> str:
         left = self._calculated()
-        if sign := self._take(*COMPARISONS):
+        if operator := self._take(*COMPARISONS):
             right = self._calculated()
             if left != right:
-                raise _Wrong(f"compares a {left} with a {right} ({sign})")
+                raise _Wrong(f"compares a {left} with a {right} ({operator})")
             return "bool"
         if self._take("in"):
             if self._calculated() != "list":
@@ -125,10 +126,10 @@ class _Reader:
 
     def _calculated(self) -> str:
         kind = self._single()
-        while sign := self._take("*", "+", "-", "/", "%"):
+        while operator := self._take("*", "+", "-", "/", "%"):
             other = self._single()
-            if kind != other or kind == "bool" or (kind in ("string", "list") and sign != "+"):
-                raise _Wrong(f"has a {kind} {sign} a {other}")
+            if kind != other or kind == "bool" or (kind in ("string", "list") and operator != "+"):
+                raise _Wrong(f"has a {kind} {operator} a {other}")
         return kind
 
     def _single(self) -> str:
@@ -145,13 +146,13 @@ class _Reader:
                 self._joined("||")
                 self._take(",")
             return "list"
-        word, text = self._next
-        self._at += word != "end"
-        if word == "text":
+        token_type, text = self._next
+        self._at += token_type != "end"
+        if token_type == "text":
             return self._of("string")
-        if word == "number":
+        if token_type == "number":
             return "uint" if text.endswith("u") else "int"
-        if word == "name":
+        if token_type == "name":
             return self._named(text)
         raise _Wrong(f"has {text!r} where a value should be")
 
@@ -173,7 +174,7 @@ class _Reader:
         return self._of(FIELDS[field])
 
     def _of(self, kind: str) -> str:
-        """The kind of a value after the functions that are called on it."""
+        """Consume any method calls on a value of type `kind` and return the result type."""
         while self._take("."):
             if kind != "string" or not self._take(*METHODS):
                 raise _Wrong(f"calls {self._next[1]!r} on a {kind}")

@@ -1,4 +1,4 @@
-"""Strict reading of a machine configuration: what that minor of Talos would refuse is refused (facts: §4.5)."""
+"""Validate a machine config at least as strictly as the specified Talos minor version."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _WITH_ARGUMENTS = (*_OF_KUBERNETES, "cluster.proxy", "cluster.etcd")
 
 
 class ConfigError(MeshlabError, ValueError):
-    """A machine configuration is refused; ``problems`` has every reason, none of which shows a secret."""
+    """A machine config is invalid. `problems` lists all errors and contains no secrets."""
 
     def __init__(self, problems: list[str]) -> None:
         super().__init__("machine configuration: " + "; ".join(problems))
@@ -40,14 +40,14 @@ class ConfigError(MeshlabError, ValueError):
 
 
 def validate(text: str | Secret[str], *, mode: Mode = "metal", version: str = TALOS_VERSION) -> ConfigView:
-    """Read a configuration strictly and give its view.
+    """Parse and validate a machine config, and return a view of it.
 
     Parameters
     ----------
     mode
         ``metal`` needs a disk to install to; on ``cloud`` the machine boots from an installed image.
     version
-        The Talos that reads it.
+        The Talos version to validate for.
 
     Raises
     ------
@@ -118,12 +118,12 @@ def _unknown_keys(value: Any, table: Any, path: str) -> Iterator[str]:
     if not isinstance(value, Mapping):
         yield f"{path}: a mapping is expected"
         return
-    for key, below in value.items():
-        where = f"{path}.{key}" if path else str(key)
+    for key, child in value.items():
+        key_path = f"{path}.{key}" if path else str(key)
         if key not in table:
-            yield f"unknown key {where}{_suggestion(str(key), table)}"
+            yield f"unknown key {key_path}{_suggestion(str(key), table)}"
         else:
-            yield from _unknown_keys(below, table[key], where)
+            yield from _unknown_keys(child, table[key], key_path)
 
 
 def _of_later_minors(view: ConfigView, own: Minor) -> Iterator[str]:
@@ -133,18 +133,19 @@ def _of_later_minors(view: ConfigView, own: Minor) -> Iterator[str]:
         if view.at(path) is not None or any(key in document for document in view.documents_of(kind)):
             yield f"unknown key {path} (it came after {talos})"
     if not own.listed_arguments:
-        for program in _WITH_ARGUMENTS:
-            given = view.at(f"{program}.extraArgs")
-            for name, value in given.items() if isinstance(given, Mapping) else ():
+        for component in _WITH_ARGUMENTS:
+            arguments = view.at(f"{component}.extraArgs")
+            for name, value in arguments.items() if isinstance(arguments, Mapping) else ():
                 if isinstance(value, list):
-                    yield f"{program}.extraArgs.{name}: {talos} takes one value, not a list"
+                    yield f"{component}.extraArgs.{name}: {talos} takes one value, not a list"
 
 
 def _images(view: ConfigView, talos: str) -> Iterator[str]:
-    for program in _OF_KUBERNETES if view.role == "controlplane" else _OF_KUBERNETES[:1]:
-        tag = str(view.at(f"{program}.image") or "").partition("@")[0].rpartition("/")[2].partition(":")[2]
-        if tag and (why := mismatch(talos, tag)):
-            yield f"{program}.image: {why}"
+    for component in _OF_KUBERNETES if view.role == "controlplane" else _OF_KUBERNETES[:1]:
+        image = str(view.at(f"{component}.image") or "").partition("@")[0]
+        tag = image.rpartition("/")[2].partition(":")[2]
+        if tag and (reason := mismatch(talos, tag)):
+            yield f"{component}.image: {reason}"
 
 
 def _suggestion(word: str, known: Iterable[str]) -> str:
@@ -260,9 +261,9 @@ def _volume_rules(volume: Mapping[str, Any]) -> Iterator[str]:
         yield f"UserVolumeConfig {name}: provisioning.diskSelector.match is missing"
     elif kind == "partition" and not (provisioning.get("minSize") or provisioning.get("maxSize")):
         yield f"UserVolumeConfig {name}: provisioning needs minSize or maxSize"
-    if values.bytes_of(provisioning.get("minSize")) > values.bytes_of(
-        provisioning.get("maxSize"), float("inf")
-    ):
+    min_bytes = values.bytes_of(provisioning.get("minSize"))
+    max_bytes = values.bytes_of(provisioning.get("maxSize"), float("inf"))
+    if min_bytes > max_bytes:
         yield f"UserVolumeConfig {name}: minSize is greater than maxSize"
     if (volume.get("filesystem") or {}).get("type", "xfs") not in ("xfs", "ext4"):
         yield f"UserVolumeConfig {name}: filesystem.type is neither xfs nor ext4"

@@ -1,4 +1,4 @@
-"""What may stand at each place of a machine configuration (v1.13.9 pkg/machinery/config/types, labels, kubelet)."""
+"""Validators for machine config values (Talos v1.13.9 pkg/machinery/config/types, labels, kubelet)."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from meshlab.live.talos.config_schema import selector
 from meshlab.model import units
 
 Check = Callable[[Any], str]
-"""Says what is wrong with a value, without showing one that may be secret; nothing where it is fine."""
+"""Returns an error message, or an empty string for a valid value. It never quotes a possible secret."""
 
 _DOMAIN = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*"
 _NAME = r"([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]"
@@ -38,16 +38,16 @@ OF_TALOS = frozenset(
 
 
 def boolean(value: Any) -> str:
-    """True or false, without quotes."""
+    """Require an unquoted true or false."""
     return "" if isinstance(value, bool) else "is neither true nor false"
 
 
 def texts(value: Any) -> str:
-    """A map of texts; numbers and the like are taken as texts."""
+    """Require a mapping of scalars, which Talos reads as strings."""
     if not isinstance(value, Mapping):
         return "is no map"
-    wrong = [key for key, text in value.items() if isinstance(text, (Mapping, list))]
-    return f"{wrong[0]} has no text" if wrong else ""
+    invalid_keys = [key for key, text in value.items() if isinstance(text, (Mapping, list))]
+    return f"{invalid_keys[0]} has no text" if invalid_keys else ""
 
 
 def _qualified(name: str) -> str:
@@ -58,30 +58,30 @@ def _qualified(name: str) -> str:
 
 
 def names(value: Any) -> str:
-    """Annotations of a node: names as Kubernetes takes them."""
-    return texts(value) or next((told for key in value if (told := _qualified(str(key)))), "")
+    """Require keys that are Kubernetes qualified names."""
+    return texts(value) or next((error for key in value if (error := _qualified(str(key)))), "")
 
 
 def labels(value: Any) -> str:
-    """Labels of a node."""
-    wrong = names(value)
-    for text in () if wrong else value.values():
+    """Require valid Kubernetes label keys and values."""
+    error = names(value)
+    for text in () if error else value.values():
         if len(str(text)) > 63 or not re.fullmatch(f"({_NAME})?", str(text)):
             return f"the value {str(text)[:80]!r} is invalid"
-    return wrong
+    return error
 
 
 def taints(value: Any) -> str:
-    """Taints of a node: ``value:Effect`` or an effect alone."""
-    wrong = names(value)
-    for text in () if wrong else value.values():
+    """Require values of the form ``value:Effect`` or ``Effect``."""
+    error = names(value)
+    for text in () if error else value.values():
         if str(text).rpartition(":")[2] not in TAINTS:
             return f"{text!r} has none of the effects {', '.join(TAINTS)}"
-    return wrong
+    return error
 
 
 def subnets(value: Any) -> str:
-    """Networks or addresses, each perhaps with a ``!`` before it."""
+    """Require CIDRs or addresses, optionally negated with ``!``."""
     for entry in value if isinstance(value, list) else ["no list"]:
         try:
             ipaddress.ip_network(str(entry).removeprefix("!"), strict=False)
@@ -91,12 +91,12 @@ def subnets(value: Any) -> str:
 
 
 def duration(value: Any) -> str:
-    """A duration as Go writes it: ``2m30s``."""
+    """Require a Go duration such as ``2m30s``."""
     return "" if units.go_duration(str(value)) is not None else f"{value!r} is no duration such as 2m30s"
 
 
 def encoded(value: Any) -> str:
-    """A certificate or key: PEM in base64."""
+    """Require base64, as used for certificates and keys."""
     try:
         base64.b64decode(str(value), validate=True)
     except ValueError:
@@ -105,18 +105,18 @@ def encoded(value: Any) -> str:
 
 
 def domain(value: Any) -> str:
-    """A DNS name."""
+    """Require a DNS name."""
     return "" if re.fullmatch(_DOMAIN, str(value).lower()) else f"{value!r} is no DNS name"
 
 
 def of_the_kubelet(value: Any) -> str:
-    """Settings of the kubelet but for those that are Talos'."""
-    taken = sorted(OF_TALOS & value.keys()) if isinstance(value, Mapping) else ["no map"]
-    return f"{taken[0]} can't be overridden" if taken else ""
+    """Reject kubelet settings that Talos reserves."""
+    reserved = sorted(OF_TALOS & value.keys()) if isinstance(value, Mapping) else ["no map"]
+    return f"{reserved[0]} can't be overridden" if reserved else ""
 
 
 def manifests(value: Any) -> str:
-    """Manifests, each with a name of its own."""
+    """Require manifests with unique names."""
     if value and plugins(value):
         return plugins(value)
     names = [entry.get("name") for entry in value or []]
@@ -126,16 +126,16 @@ def manifests(value: Any) -> str:
 
 
 def plugins(value: Any) -> str:
-    """A list of maps."""
+    """Require a list of mappings."""
     return (
         ""
-        if isinstance(value, list) and all(isinstance(one, Mapping) for one in value)
+        if isinstance(value, list) and all(isinstance(entry, Mapping) for entry in value)
         else "is no list of maps"
     )
 
 
 def size(value: Any) -> str:
-    """A size in bytes, or a share of the disk in per cent."""
+    """Require a byte size or a percentage of the disk."""
     if re.fullmatch(r"\d+(\.\d+)?%", str(value)):
         return ""
     try:
@@ -145,7 +145,7 @@ def size(value: Any) -> str:
 
 
 def bytes_of(value: Any, otherwise: float = 0.0) -> float:
-    """Gives a size in bytes; ``otherwise`` where there is none, or only a share."""
+    """Parse a size. Return `default` if it is unset or a percentage."""
     text = str(value or "")
     if not text or text.endswith("%"):
         return otherwise
@@ -153,13 +153,13 @@ def bytes_of(value: Any, otherwise: float = 0.0) -> float:
 
 
 def disks(value: Any) -> str:
-    """A selector of disks."""
-    wrong = selector.problem(str(value))
-    return f"{value!r} {wrong}" if wrong else ""
+    """Require a valid CEL disk selector."""
+    error = selector.problem(str(value))
+    return f"{value!r} {error}" if error else ""
 
 
 def ports(value: Any) -> str:
-    """Ports and ranges of them."""
+    """Require ports or port ranges."""
     for entry in value if isinstance(value, list) else [value]:
         low, _, high = str(entry).partition("-")
         if not (low.isdigit() and (high or low).isdigit() and int(low) <= int(high or low) <= 65535):
@@ -168,7 +168,7 @@ def ports(value: Any) -> str:
 
 
 def endpoints(value: Any) -> str:
-    """Addresses with ports."""
+    """Require ``address:port`` pairs."""
     for entry in value if isinstance(value, list) else [value]:
         address, colon, port = str(entry).rpartition(":")
         if not colon or subnets([address.strip("[]")]) or ports([port]):
@@ -177,20 +177,20 @@ def endpoints(value: Any) -> str:
 
 
 def sources(value: Any) -> str:
-    """Rules about where calls come from."""
+    """Require a valid source subnet in each rule."""
     for rule in value if isinstance(value, list) else []:
-        if isinstance(rule, Mapping) and (wrong := subnets([rule.get("subnet")])):
-            return wrong
+        if isinstance(rule, Mapping) and (error := subnets([rule.get("subnet")])):
+            return error
     return ""
 
 
 def one_of(*words: str) -> Check:
-    """One of these words."""
+    """Return a validator that accepts only `choices`."""
     return lambda value: "" if value in words else f"{value!r} is none of {', '.join(words)}"
 
 
 def given(value: Any) -> str:
-    """Something."""
+    """Require a non-empty value."""
     return "" if value else "is empty"
 
 
@@ -247,7 +247,7 @@ MAIN: Mapping[str, Check] = {
     "machine.nodeTaints": taints,
     "machine.time.bootTimeout": duration,
 }
-"""Of the v1alpha1 document, by dotted path."""
+"""Validators for the v1alpha1 document, by dotted path."""
 
 _SIZES = {
     "provisioning.minSize": size,
@@ -266,15 +266,15 @@ KINDS: Mapping[str, Mapping[str, Check]] = {
     "VolumeConfig": _SIZES,
     "WatchdogTimerConfig": {"device": given, "timeout": duration},
 }
-"""Of the other documents, by kind."""
+"""Validators for the other documents, by kind and dotted path."""
 
 
 def problems(document: Mapping[str, Any], kind: str) -> Iterator[str]:
-    """Gives what is wrong with the values of a document, each with its path; what is not there is not wrong."""
+    """Yield an error for each invalid value in a document. Absent keys are skipped."""
     for path, check in (KINDS.get(kind, {}) if kind else MAIN).items():
         value = _at(document, path)
-        if value is not None and (wrong := check(value)):
-            yield f"{kind}{'.' if kind else ''}{path}: {wrong}"
+        if value is not None and (error := check(value)):
+            yield f"{kind}{'.' if kind else ''}{path}: {error}"
 
 
 def _at(document: Mapping[str, Any], path: str) -> Any:
