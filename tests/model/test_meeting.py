@@ -1,4 +1,4 @@
-"""Machines that cannot reach each other: no answer is given as if they could."""
+"""Every analysis and planner accounts for machines that cannot reach each other."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ from meshlab.simulate import Scenario, simulate, standing
 
 @pytest.fixture(scope="module")
 def apart() -> Topology:
-    """Two of three masters in a data centre, and nothing that joins the sites."""
+    """Two of three control-plane nodes in a data centre, with no overlay or routed link between the sites."""
     cluster = reference().without("kubespan", "discovery")
     for name in ("master-2", "master-3"):
-        home = replace(
+        on_premises = replace(
             cluster.machine("worker-1"), name=name, role="control-plane", address=f"10.40.0.{name[-1]}0"
         )
-        cluster = cluster.with_component(home)
+        cluster = cluster.with_component(on_premises)
     return cluster
 
 
@@ -41,32 +41,32 @@ def joined(cluster: Topology) -> Topology:
 
 
 def test_without_an_overlay_private_addresses_meet_over_a_routed_way_only(apart: Topology) -> None:
-    one = apart.machine("master-1")
-    other = apart.machine("master-2")
-    assert never_meet(apart, one, other)
-    assert not never_meet(joined(apart), one, other)
+    in_aws = apart.machine("master-1")
+    on_premises = apart.machine("master-2")
+    assert never_meet(apart, in_aws, on_premises)
+    assert not never_meet(joined(apart), in_aws, on_premises)
 
 
 def test_behind_two_nats_the_mesh_does_not_help() -> None:
     cluster = reference()
     worker = cluster.machine("worker-1")
-    hidden: Machine = replace(cluster.machine("master-1"), nat=True)
-    assert never_meet(cluster, worker, hidden)
+    behind_nat: Machine = replace(cluster.machine("master-1"), nat=True)
+    assert never_meet(cluster, worker, behind_nat)
     assert not never_meet(cluster, worker, cluster.machine("master-1"))
 
 
 def test_a_quorum_counts_only_who_can_be_reached(apart: Topology) -> None:
     assert not standing(apart, {"master-2"})["etcd"].serving
     assert standing(joined(apart), {"master-2"})["etcd"].serving
-    split, whole = (availability(one)["etcd"].unavailability for one in (apart, joined(apart)))
-    assert split > 1.5 * whole
+    split, routed = (availability(cluster)["etcd"].unavailability for cluster in (apart, joined(apart)))
+    assert split > 1.5 * routed
 
 
 def test_a_chain_node_on_a_machine_that_can_never_join_never_serves() -> None:
     cluster = reference().without("kubespan", "discovery")
-    never = availability(cluster, "solana", mission_seconds=60)["solana"]
-    assert never.unavailability == 1
-    assert never.mission is not None and never.mission.unreliability == (1, 1)
+    result = availability(cluster, "solana", mission_seconds=60)["solana"]
+    assert result.unavailability == 1
+    assert result.mission is not None and result.mission.unreliability == (1, 1)
     assert not standing(cluster, ())["solana"].serving
     assert simulate(cluster, Scenario("quiet", 60.0), replicates=1).timelines[0].downtime("solana") == 60.0
     assert availability(joined(cluster), "solana")["solana"].unavailability < 0.01
@@ -80,10 +80,10 @@ def test_a_request_between_them_never_arrives() -> None:
 
 def test_a_capacity_plan_does_not_call_it_available_or_fast() -> None:
     cluster = reference().without("kubespan", "discovery")
-    found = answers(cluster, samples=100)
+    results = answers(cluster, samples=100)
     sources = Sources(cluster, "apart")
-    for question in (verdict.available, verdict.fast):
-        row = question(found, sources)
+    for evaluate in (verdict.available, verdict.fast):
+        row = evaluate(results, sources)
         assert row is not None and row[1] == (verdict.BAD,)
 
 

@@ -1,4 +1,4 @@
-"""The one door for files: what is no file, too large, too deep or of no encoding is refused at once, in words."""
+"""The parsers reject special, oversized, deeply nested and badly encoded files with a clear error."""
 
 from __future__ import annotations
 
@@ -54,9 +54,9 @@ def test_a_device_is_refused_also_behind_a_link(device: str, tmp_path: Path) -> 
 
 def test_a_folder_and_a_socket_are_refused(tmp_path: Path) -> None:
     refused(lambda: read_text(tmp_path), "is a folder")
-    with socket.socket(socket.AF_UNIX) as door:
-        os.chdir(tmp_path)  # the name of a socket may not be long
-        door.bind("s")
+    with socket.socket(socket.AF_UNIX) as listener:
+        os.chdir(tmp_path)  # Unix socket paths have a short length limit.
+        listener.bind("s")
         refused(lambda: read_text("s"), "is a socket")
 
 
@@ -69,20 +69,20 @@ def test_what_is_not_there_names_what_is_near(tmp_path: Path) -> None:
 
 
 def test_what_the_shell_gives_for_a_process_is_read_to_its_end() -> None:
-    theirs, ours = os.pipe()
-    writer = threading.Thread(target=lambda: (os.write(ours, b"a: 1\n"), os.close(ours)))
+    read_fd, write_fd = os.pipe()
+    writer = threading.Thread(target=lambda: (os.write(write_fd, b"a: 1\n"), os.close(write_fd)))
     writer.start()
-    assert read_text(f"/dev/fd/{theirs}") == "a: 1\n"
+    assert read_text(f"/dev/fd/{read_fd}") == "a: 1\n"
     writer.join()
-    os.close(theirs)
+    os.close(read_fd)
 
 
 def test_a_pipe_that_never_ends_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv(VARIABLE, "time=50ms")
-    theirs, ours = os.pipe()
-    refused(lambda: read_text(f"/dev/fd/{theirs}"), "timed out after 0.05 s", "--limits time=")
-    os.close(theirs)
-    os.close(ours)
+    read_fd, write_fd = os.pipe()
+    refused(lambda: read_text(f"/dev/fd/{read_fd}"), "timed out after 0.05 s", "--limits time=")
+    os.close(read_fd)
+    os.close(write_fd)
 
 
 def test_a_file_over_the_size_says_how_the_limit_is_raised(
@@ -98,7 +98,7 @@ def test_a_file_over_the_size_says_how_the_limit_is_raised(
 def test_a_file_that_says_it_is_empty_is_read_no_further_than_the_limit(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Those of /proc have size 0."""
+    """Files in /proc report a size of 0."""
     monkeypatch.setenv(VARIABLE, "size=10B")
     refused(lambda: read_bytes("/proc/self/smaps"), "larger than 10 B")
 
@@ -225,29 +225,29 @@ PIECES = st.sampled_from(
         "é",
     ]
 )
-"""Not what the two take for different things, and nobody writes: a lone ``!``, names of anchors with a colon."""
+"""Omits rare syntax on which the parsers are known to differ: a lone ``!`` and anchor names with a colon."""
 
 
 @given(st.lists(PIECES, max_size=25).map(lambda parts: f"k: {''.join(parts)}"))
 def test_what_ruamel_reads_libyaml_reads_alike(text: str) -> None:
     def read() -> tuple[str, Any] | None:
         try:
-            found = parse_yaml(text, "f")
+            document = parse_yaml(text, "f")
         except InputError:
             return None
-        return repr(found), getattr(found, "places", None)
+        return repr(document), getattr(document, "places", None)
 
-    quick = read()
+    with_libyaml = read()
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(yaml_text, "_quick_events", lambda text: None)
-        slow = read()
-    assert slow in (None, quick)
+        with_ruamel = read()
+    assert with_ruamel in (None, with_libyaml)
 
 
 def test_a_merged_map_keeps_its_own_keys_and_the_places_of_the_others() -> None:
-    found = parse_yaml("a: &a {x: 1, y: 2}\nb:\n  <<: *a\n  y: 3\n", "f")
-    assert found["b"] == {"y": 3, "x": 1}
-    assert found["b"].places == {"y": (4, 3), "x": (1, 8)}
+    document = parse_yaml("a: &a {x: 1, y: 2}\nb:\n  <<: *a\n  y: 3\n", "f")
+    assert document["b"] == {"y": 3, "x": 1}
+    assert document["b"].places == {"y": (4, 3), "x": (1, 8)}
 
 
 def test_xml_that_nests_without_end_or_defines_entities_is_refused() -> None:

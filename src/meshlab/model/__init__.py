@@ -1,4 +1,8 @@
-"""The cluster model: components, Topology, Timeline, the spec format, import, export and design review."""
+"""The cluster model that every other package builds on, and the parsers that load it.
+
+Start with `components` and `topology` (a cluster's structure) and `timeline` (its history). `spec` reads and
+writes the YAML spec, `snapshot` holds the state of a running cluster, and `scheduling` places pods.
+"""
 
 from __future__ import annotations
 

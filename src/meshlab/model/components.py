@@ -1,4 +1,4 @@
-"""The typed components of one hybrid cluster. All are values: frozen, compared by content, named uniquely."""
+"""The components of a cluster, as frozen dataclasses. Each has a name that is unique in its topology."""
 
 from __future__ import annotations
 
@@ -50,8 +50,8 @@ def stated(component: Component, field: str) -> bool:
 
     One gap may cover several fields: "cores: the design gives no cores or memory".
     """
-    among = rf"(?i)gives no [^;]*\b{field}\b"
-    return not any(gap.partition(":")[0] == field or re.search(among, gap) for gap in component.gaps)
+    gap_pattern = rf"(?i)gives no [^;]*\b{field}\b"
+    return not any(gap.partition(":")[0] == field or re.search(gap_pattern, gap) for gap in component.gaps)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -338,7 +338,7 @@ class Workload(Component):
 
     @property
     def requests(self) -> dict[str, float]:
-        """What one pod takes of each allocatable resource, in cores and bytes."""
+        """One pod's request for each allocatable resource, in cores and bytes."""
         usual = {"cores": self.cores, "memory": self.memory, "ephemeral-storage": self.ephemeral_storage}
         return usual | {"pods": 1.0} | dict(self.extended_resources)
 
@@ -346,10 +346,12 @@ class Workload(Component):
     def claims(self) -> tuple[Volume, ...]:
         """All persistent volumes of one pod. A workload with a profile always has a data volume."""
         sizes = {"data": self.storage, "audit": self.audit_storage, "snapshots": self.snapshot_storage}
-        own = (
-            Volume(n, size, self.volume) for n, size in sizes.items() if size or (self.role and n == "data")
+        standard_volumes = (
+            Volume(name, size, self.volume)
+            for name, size in sizes.items()
+            if size or (self.role and name == "data")
         )
-        return (*own, *self.extra_volumes)
+        return (*standard_volumes, *self.extra_volumes)
 
     def local_storage(self, pods: int = 1) -> float:
         """Return the bytes of local volumes that this many pods claim on one machine."""
@@ -376,9 +378,9 @@ class Workload(Component):
     @property
     def volumes(self) -> dict[str, float]:
         """The size in bytes of each volume of one pod, by volume name."""
-        more = {"audit": self.audit_storage, "snapshots": self.snapshot_storage}
+        optional_sizes = {"audit": self.audit_storage, "snapshots": self.snapshot_storage}
         return {self.role: self.storage} | {
-            f"{self.role}-{name}": size for name, size in more.items() if size
+            f"{self.role}-{name}": size for name, size in optional_sizes.items() if size
         }
 
 
@@ -481,12 +483,12 @@ class Versions:
     @property
     def without_policies(self) -> str:
         """A description of the risk when the CNI is not known to enforce network policies."""
-        none = (
+        reason = (
             "flannel does not enforce network policies"
             if self.cni == "flannel"
             else "the CNI is not known to enforce network policies"
         )
-        return f"{none}, so any pod may reach any port of any other pod"
+        return f"{reason}, so any pod may reach any port of any other pod"
 
 
 @dataclass(frozen=True)

@@ -72,17 +72,17 @@ class DisruptionBudget:
 
         Examples
         --------
-        >>> DisruptionBudget(min_available="50%").allowed(3)
+        >>> DisruptionBudget(min_available="50%").count_allowed_evictions(3)
         1
         """
 
-        def pods(value: int | str) -> int:
+        def to_pod_count(value: int | str) -> int:
             return value if isinstance(value, int) else -(-int(value.rstrip("%")) * replicas // 100)
 
         if self.max_unavailable is None:
-            desired = pods(self.min_available or 0)
+            desired = to_pod_count(self.min_available or 0)
         else:
-            desired = max(0, replicas - pods(self.max_unavailable))
+            desired = max(0, replicas - to_pod_count(self.max_unavailable))
         return max(0, (replicas if healthy is None else healthy) - desired)
 
 
@@ -125,7 +125,7 @@ def parse_selector(text: str) -> tuple[Requirement, ...]:
         return ()
     if len(text) > _MAX_SELECTOR:
         raise ValueError(f"a label selector cannot exceed {_MAX_SELECTOR:,} characters")
-    found = []
+    requirements = []
     for part in re.findall(r"(?:^|,)((?:[^,(]|\([^)]*\)?)*)", text):
         match = _REQUIREMENT.fullmatch(part.strip())
         if not match or (match["sign"] in ("<", ">") and not _INTEGER.fullmatch(match["value"])):
@@ -134,12 +134,14 @@ def parse_selector(text: str) -> tuple[Requirement, ...]:
             )
         if operator := match["sign"] or match["set"]:
             values = (match["value"] or match["values"] or "").split(",")
-            found.append(Requirement(match["key"], _OPERATORS[operator], tuple(v.strip() for v in values)))
+            requirements.append(
+                Requirement(match["key"], _OPERATORS[operator], tuple(v.strip() for v in values))
+            )
         else:
-            found.append(
+            requirements.append(
                 Requirement(match["key"] or match["absent"], "Exists" if match["key"] else "DoesNotExist")
             )
-    return tuple(found)
+    return tuple(requirements)
 
 
 def selects(selector: str, labels: Mapping[str, str]) -> bool:
@@ -147,7 +149,7 @@ def selects(selector: str, labels: Mapping[str, str]) -> bool:
 
     Examples
     --------
-    >>> selects("tier in (web, api), !spot", {"tier": "web"})
+    >>> matches_selector("tier in (web, api), !spot", {"tier": "web"})
     True
     """
     return all(requirement.matches(labels) for requirement in parse_selector(selector))
@@ -155,7 +157,7 @@ def selects(selector: str, labels: Mapping[str, str]) -> bool:
 
 def selector_text(selector: Mapping[str, Any]) -> str:
     """Convert a Kubernetes LabelSelector or NodeSelectorTerm to text; raise ValueError for an unknown operator."""
-    forms = {
+    templates = {
         "In": "{} in ({})",
         "NotIn": "{} notin ({})",
         "Exists": "{}",
@@ -164,11 +166,13 @@ def selector_text(selector: Mapping[str, Any]) -> str:
         "Lt": "{}<{}",
     }
     parts = [f"{key}={value}" for key, value in sorted((selector.get("matchLabels") or {}).items())]
-    for one in (*(selector.get("matchExpressions") or ()), *(selector.get("matchFields") or ())):
-        if one.get("operator") not in forms:
-            raise ValueError(f"unknown selector operator {one.get('operator')!r}")
+    for expression in (*(selector.get("matchExpressions") or ()), *(selector.get("matchFields") or ())):
+        if expression.get("operator") not in templates:
+            raise ValueError(f"unknown selector operator {expression.get('operator')!r}")
         parts.append(
-            forms[one["operator"]].format(one.get("key", ""), ", ".join(map(str, one.get("values") or ())))
+            templates[expression["operator"]].format(
+                expression.get("key", ""), ", ".join(map(str, expression.get("values") or ()))
+            )
         )
     return ", ".join(parts) or "*"
 

@@ -1,4 +1,4 @@
-"""A number that varies, as the spec describes it; and an estimate with the interval that belongs to it."""
+"""Probability distributions for spec values, and estimates with confidence intervals."""
 
 from __future__ import annotations
 
@@ -92,13 +92,9 @@ class Distribution:
             case "uniform":
                 return self.a + p * (self.b - self.a)
             case "lognormal":
-                return (
-                    self.a * math.exp(self.b * _PHI.inv_cdf(p))
-                    if 0 < p < 1 and self.a > 0
-                    else 0.0
-                    if p <= 0
-                    else self.a
-                )
+                if 0 < p < 1 and self.a > 0:
+                    return self.a * math.exp(self.b * _PHI.inv_cdf(p))
+                return 0.0 if p <= 0 else self.a
             case "exponential":
                 return -self.a * math.log1p(-p)
             case "triangular":
@@ -114,8 +110,8 @@ class Distribution:
         width = self.c - self.a
         if width == 0:
             return self.a
-        knee = (self.b - self.a) / width
-        if p < knee:
+        cdf_at_mode = (self.b - self.a) / width
+        if p < cdf_at_mode:
             return self.a + math.sqrt(p * width * (self.b - self.a))
         return self.c - math.sqrt((1 - p) * width * (self.c - self.b))
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from types import MappingProxyType
 
-# One slash too: `Path` collapses the two of a URL.
+# Also match a single slash, because `Path` collapses the double slash of a URL.
 _URL = re.compile(r"(\b(?:https?|s?ftp|ssh|s3):/{1,2})(?:[^/]*@)?([^?]*).*", re.IGNORECASE)
 
 

@@ -1,4 +1,4 @@
-"""Which extra of meshlab brings a package that is not installed; the package's own metadata decides."""
+"""Map a missing module to the optional extra that installs it, using meshlab's package metadata."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from urllib.parse import unquote, urlsplit
 from meshlab.model.errors import MeshlabError
 
 _DISTRIBUTIONS = {"google": "protobuf", "grpc": "grpcio"}
-"""Packages that are imported under another name than they are installed."""
+"""Distribution names by import name, where the two differ."""
 _BROUGHT = re.compile(r"""^(?P<package>[\w.-]+).*;.*\bextra == ["'](?P<extra>[\w-]+)["']""")
 
 
 class MissingExtra(MeshlabError):
-    """What was asked for takes a package that an extra of meshlab brings; the message says what to install."""
+    """An optional dependency is not installed. The message includes the install command."""
 
 
 def require(*modules: str) -> None:
@@ -30,7 +30,7 @@ def require(*modules: str) -> None:
 
 
 def missing(error: ModuleNotFoundError) -> MissingExtra:
-    """Gives the word for an import that failed; raises the error itself again where no extra brings the module."""
+    """Convert a failed import to `MissingExtra`. Re-raise `error` if no extra provides the module."""
     module = (error.name or "").partition(".")[0]
     extra = _extra(module, rooms=set(_rooms(error)))
     if extra is None:
@@ -53,11 +53,13 @@ def install_command(extra: str) -> str:
     except metadata.PackageNotFoundError:
         return f"pip install '/path/to/meshlab[{extra}]'"
     pip = ["uv", "pip"] if (installed.read_text("INSTALLER") or "").strip() == "uv" else ["pip"]
-    arguments = _from_origin(extra, json.loads(installed.read_text("direct_url.json") or "{}")) or [
-        requirement.partition(";")[0].strip()
-        for requirement in installed.requires or ()
-        if (match := _BROUGHT.match(requirement)) and match["extra"] == extra
-    ]
+    origin = json.loads(installed.read_text("direct_url.json") or "{}")
+    arguments = _from_origin(extra, origin)
+    if not arguments:
+        for requirement in installed.requires or ():
+            match = _BROUGHT.match(requirement)
+            if match and match["extra"] == extra:
+                arguments.append(requirement.partition(";")[0].strip())
     return shlex.join([*pip, "install", *arguments])
 
 
@@ -80,9 +82,11 @@ def _from_origin(extra: str, origin: dict[str, Any]) -> list[str]:
 
 
 def _extra(module: str, rooms: set[str]) -> str | None:
-    """The extra named like a room that the import was for, else the smallest that brings the module."""
-    found = sorted(_bringing(module), key=lambda extra: (extra not in rooms, len(_extras()[extra]), extra))
-    return found[0] if found else None
+    """Return an extra that provides `module`, preferring one named after the `subpackages`, then the smallest."""
+    candidates = sorted(
+        _bringing(module), key=lambda extra: (extra not in rooms, len(_extras()[extra]), extra)
+    )
+    return candidates[0] if candidates else None
 
 
 def _bringing(module: str) -> list[str]:
@@ -91,18 +95,18 @@ def _bringing(module: str) -> list[str]:
 
 
 def _extras() -> dict[str, set[str]]:
-    """The packages of each extra, those of the extras it includes too."""
+    """Return the packages of each extra, including those of nested extras."""
     from importlib import metadata
 
     try:
         requirements = metadata.requires("meshlab") or []
     except metadata.PackageNotFoundError:
         return {}
-    found: dict[str, set[str]] = {}
+    packages_by_extra: dict[str, set[str]] = {}
     for requirement in requirements:
         if match := _BROUGHT.match(requirement):
-            found.setdefault(match["extra"], set()).add(_normal(match["package"]))
-    return found
+            packages_by_extra.setdefault(match["extra"], set()).add(_normal(match["package"]))
+    return packages_by_extra
 
 
 def _normal(name: str) -> str:
@@ -110,10 +114,10 @@ def _normal(name: str) -> str:
 
 
 def _rooms(error: ModuleNotFoundError) -> Iterator[str]:
-    """The rooms of meshlab that the failed import was on the way through."""
-    step = error.__traceback__
-    while step is not None:
-        home, _, inside = step.tb_frame.f_globals.get("__name__", "").partition(".")
-        if home == "meshlab":
-            yield inside.partition(".")[0]
-        step = step.tb_next
+    """Yield the meshlab subpackages in the traceback of a failed import."""
+    traceback = error.__traceback__
+    while traceback is not None:
+        top_level, _, submodule = traceback.tb_frame.f_globals.get("__name__", "").partition(".")
+        if top_level == "meshlab":
+            yield submodule.partition(".")[0]
+        traceback = traceback.tb_next

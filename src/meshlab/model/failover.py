@@ -1,7 +1,8 @@
-"""What Kubernetes does by itself with the pods of an unreachable node.
+"""Model how Kubernetes evicts and replaces the pods of an unreachable node.
 
 Evicted pods stay Terminating until their kubelet confirms the deletion. A ReplicaSet replaces them anyway, but a
-StatefulSet does not, and an attached volume is not detached. Both wait for the node to return or to be deleted, or for
+StatefulSet does not, and an attached volume is not detached. Both wait for the node to return or to be deleted,
+or for
 the ``node.kubernetes.io/out-of-service`` taint (Kubernetes documentation, "Node Shutdowns").
 """
 
@@ -46,7 +47,7 @@ def obstacle(workload: Workload) -> str:
 
     Examples
     --------
-    >>> obstacle(Workload(name="web")), obstacle(Workload(name="db", volume="zonal"))
+    >>> find_failover_blocker(Workload(name="web")), find_failover_blocker(Workload(name="db", volume="zonal"))
     ('', 'attached-volume')
     """
     if workload.controller in ("daemonset", "static"):
@@ -117,7 +118,7 @@ def _gap(component: Component, key: str) -> bool:
 
 
 def failover_assumptions(topology: Topology) -> tuple[str, ...]:
-    """Return what the results cover, and what they assume about ordinary workloads."""
+    """Return notes on the coverage of the results and their assumptions about ordinary workloads."""
     notes = list(scope_of(topology).notes)
     if not topology.applications:
         return tuple(notes)
@@ -146,7 +147,13 @@ def failover_assumptions(topology: Topology) -> tuple[str, ...]:
         )
     if unplaced := [w.name for w in topology.applications if w.bound and not w.machines]:
         notes.append(f"The placement of {listed(unplaced)} is predicted; set `machines` to state it.")
-    if assumed := [f"{key} of {c.name}" for c in topology for key in _GAPS.get(c.kind, ()) if _gap(c, key)]:
+    assumed = [
+        f"{key} of {component.name}"
+        for component in topology
+        for key in _GAPS.get(component.kind, ())
+        if _gap(component, key)
+    ]
+    if assumed:
         notes.append(f"Assumed by the import (see `gaps` in the spec): {listed(assumed, 5)}.")
     if placement.pending:
         notes.append(f"Pending even with no failures: {listed(map(str, placement.pending), 3)}.")

@@ -39,7 +39,7 @@ def marker(kind: str, version: int | None = None) -> str:
 
     Examples
     --------
-    >>> marker("plan", 1)
+    >>> make_format_marker("plan", 1)
     'meshlab-plan-1'
     """
     return f"meshlab-{kind}-{version or VERSIONS[kind]}"
@@ -52,7 +52,7 @@ def check_format(kind: str, found: object, file: str | Path, line: int = 0) -> i
     ----------
     kind
         A key of `VERSIONS`.
-    found
+    value
         The marker: ``meshlab-plan-2`` (JSON), ``meshlab strongbox 1`` (binary header), ``v1`` (YAML) or a number.
     file, line
         Where the marker was read, for the error message.

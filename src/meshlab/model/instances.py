@@ -61,17 +61,22 @@ def instance_type(name: str) -> InstanceType | None:
 
 def instance_types(provider: str) -> list[InstanceType]:
     """Return the catalogue of one provider (``aws``, ``azure``, ``gcp``, ``hetzner``), smallest first."""
-    found = (one for one in _catalogue().values() if one.provider == provider)
-    return sorted(found, key=lambda one: (one.cores, one.memory, one.name))
+    matching = (instance for instance in _catalogue().values() if instance.provider == provider)
+    return sorted(matching, key=lambda instance: (instance.cores, instance.memory, instance.name))
 
 
 def of_instance(name: str) -> tuple[int, float] | None:
     """Return the vCPUs and bytes of memory of an instance type, or None if it is unknown."""
-    found = instance_type(name)
-    return (found.cores, found.memory) if found else None
+    instance = instance_type(name)
+    return (instance.cores, instance.memory) if instance else None
 
 
 def fitting(cores: int, memory: float) -> str:
     """Return the smallest c6i, m6i or r6i type with at least these vCPUs and bytes, or an empty string."""
-    general = (one for one in instance_types("aws") if re.fullmatch(r"[cmr]6i\.\w*large", one.name))
-    return next((one.name for one in general if one.cores >= cores and one.memory >= memory), "")
+    candidates = (
+        instance for instance in instance_types("aws") if re.fullmatch(r"[cmr]6i\.\w*large", instance.name)
+    )
+    return next(
+        (instance.name for instance in candidates if instance.cores >= cores and instance.memory >= memory),
+        "",
+    )

@@ -1,4 +1,4 @@
-"""Separate what was read from a Node from what the spec asks for. Analyses use both; plans use only the latter.
+"""Separate a Node's observed values from the spec's desired values. Analyses use both; plans use only the latter.
 
 `Machine.observed` names the values that were read: ``labels.KEY``, ``taints.TAINT`` or one of `HARDWARE`.
 """
@@ -53,5 +53,8 @@ def without_observed_hardware(topology: Topology) -> Topology:
     """Return the topology that plans are made from. It keeps observed labels, which preflight checks read."""
     if not any(HARDWARE.keys() & machine.observed for machine in topology.machines):
         return topology
-    components = tuple(_without_hardware(one) if isinstance(one, Machine) else one for one in topology)
+    components = tuple(
+        _without_hardware(component) if isinstance(component, Machine) else component
+        for component in topology
+    )
     return replace(topology, components=components)

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, kw_only=True)
 class Profile:
-    """What is known about one kind of software. Durations are in seconds.
+    """The sizing, timing and display settings of one kind of software. Durations are in seconds.
 
     Attributes
     ----------

@@ -1,4 +1,4 @@
-"""Whether two machines can ever reach each other: over the mesh, or at addresses of their own."""
+"""Decide whether machines can connect, directly or over KubeSpan, when nothing has failed."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from meshlab.model.topology import Topology
 
 
 def meet(topology: Topology, a: Machine, b: Machine) -> bool:
-    """Whether two machines reach each other at addresses of their own: in one site, or where the way is routed."""
+    """Return whether two machines share a site, are both public, or have a routed link between them."""
     if a.site == b.site or (reached(a) and reached(b)):
         return True
     link = topology.link_between(a.name, b.name)
@@ -17,10 +17,10 @@ def meet(topology: Topology, a: Machine, b: Machine) -> bool:
 
 
 def never_meet(topology: Topology, a: Machine, b: Machine) -> bool:
-    """Whether two machines have no way to each other even with nothing down.
+    """Return whether two machines have no network path even when nothing has failed.
 
-    KubeSpan joins two peers unless both are behind NATs of different sites (it relays over no third). Without an
-    overlay their own addresses must meet.
+    KubeSpan connects two peers unless both are behind NAT at different sites; it does not relay through a third
+    node. Without an overlay, they need a direct connection.
     """
     if a.site == b.site:
         return False
@@ -28,12 +28,12 @@ def never_meet(topology: Topology, a: Machine, b: Machine) -> bool:
 
 
 def reached(machine: Machine) -> bool:
-    """Whether a machine is reached from anywhere."""
-    own = bool(machine.address) and ipaddress.ip_address(machine.address).is_global
-    return not machine.nat and (machine.public_address or own)
+    """Return whether a machine has a public address and is not behind NAT."""
+    has_global_address = bool(machine.address) and ipaddress.ip_address(machine.address).is_global
+    return not machine.nat and (machine.public_address or has_global_address)
 
 
 def stranded(topology: Topology, machine: Machine) -> bool:
-    """Whether a machine has no way to any control-plane machine: it never joins, and no pod is started on it."""
-    masters = topology.control_plane
-    return bool(masters) and all(never_meet(topology, machine, master) for master in masters)
+    """Return whether a machine has no network path to any control-plane node, and therefore never runs pods."""
+    control_plane = topology.control_plane
+    return bool(control_plane) and all(never_meet(topology, machine, node) for node in control_plane)

@@ -1,4 +1,4 @@
-"""Text from elsewhere, made harmless: what a terminal or a page would obey is made visible."""
+"""Prepare untrusted text and long lists of names for display."""
 
 from __future__ import annotations
 
@@ -6,13 +6,14 @@ import re
 from collections.abc import Iterable
 
 _OBEYED = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]")
-"""Control characters (C0, C1) and those that turn the direction of writing."""
+"""C0 and C1 control characters, and Unicode bidirectional controls."""
 
 
 def plain(text: str, *, line: bool = False) -> str:
-    """Gives text with what a terminal would obey made visible as ``�``; with `line`, all on one line.
+    """Replace control characters with ``�``. With `single_line`, also join the lines.
 
-    Whatever is printed goes through here: names, sources and answers of live systems are data, never commands.
+    All printed text passes through here, so that input files and API responses cannot inject terminal escape
+    sequences.
     """
     if line and any(c in text for c in "\n\r\t\v\f\x85\u2028\u2029"):
         text = " ".join(text.split())
@@ -20,6 +21,6 @@ def plain(text: str, *, line: bool = False) -> str:
 
 
 def listed(names: Iterable[str], most: int = 8) -> str:
-    """Join names with commas, counting those past the first `most`."""
-    given = list(names)
-    return ", ".join(given[:most]) + (f" and {len(given) - most} more" if len(given) > most else "")
+    """Join the first `limit` names with commas, followed by "and N more" if there are others."""
+    items = list(names)
+    return ", ".join(items[:most]) + (f" and {len(items) - most} more" if len(items) > most else "")

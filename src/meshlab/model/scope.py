@@ -18,14 +18,14 @@ NODE_STATES = "node-states"
 NODES = "nodes"
 """Nodes may be missing. They could hold votes and spare capacity, so not even a failure is proven."""
 ASSUMED = "coverage"
-"""What was assumed about the extent of an export. It qualifies a verdict without making it unknown."""
+"""An assumption about the extent of an export. It qualifies a verdict without making it unknown."""
 GAP_KEYS = (NODES, NODE_STATES, WORKLOADS, ASSUMED)
 PARTIAL_RESULT = "Unknown for the whole cluster; this result covers only the imported part."
 
 
 @dataclass(frozen=True)
 class Scope:
-    """What the verdicts about a cluster cover.
+    """The part of a cluster that analysis results cover.
 
     Attributes
     ----------
@@ -48,12 +48,12 @@ class Scope:
 
     @property
     def missing(self) -> tuple[str, ...]:
-        """What was not read and could change a verdict."""
+        """The gaps in the import that could change a verdict."""
         return self.reasons(NODES, NODE_STATES, WORKLOADS)
 
     @property
     def summary(self) -> str:
-        """What is covered, as a phrase."""
+        """The covered nodes, workloads and namespaces, as a phrase."""
         text = f"{_counted(self.nodes, 'node')} and {_counted(self.workloads, 'workload')}"
         if self.namespaces:
             text += f" in {_counted(len(self.namespaces), 'namespace')} ({listed(self.namespaces, 4)})"
@@ -91,12 +91,12 @@ class Scope:
 
 
 def scope_of(topology: Topology) -> Scope:
-    """Return what the verdicts about a topology cover.
+    """Return the part of the cluster that a topology's results cover.
 
     Examples
     --------
     >>> from meshlab.model.spec import reference
-    >>> scope_of(reference()).missing
+    >>> compute_scope(reference()).missing
     ()
     """
     gaps = []
@@ -106,7 +106,9 @@ def scope_of(topology: Topology) -> Scope:
             if key in GAP_KEYS:
                 gaps.append((key, reason.strip() or f"`gaps` lists {key}"))
     # A designed Vault or blockchain workload gets its namespace only when it is deployed.
-    namespaces = {one.namespace for one in topology.all_workloads if one.labels or not one.role}
+    namespaces = {
+        workload.namespace for workload in topology.all_workloads if workload.labels or not workload.role
+    }
     return Scope(
         nodes=len(topology.machines),
         workloads=len(topology.all_workloads),

@@ -21,7 +21,7 @@ T = TypeVar("T")
 
 API_PORT = 6443
 WIREGUARD_OVERHEAD = 60
-"""Bytes that WireGuard adds to a packet on IPv4: 20 IP, 8 UDP, 32 of its own."""
+"""Bytes that WireGuard adds to an IPv4 packet: 20 for IP, 8 for UDP and 32 for WireGuard."""
 
 NO_SERVICES = (
     "The spec defines no services, so there is nothing to evaluate. Add `raft-groups`, `services` or `workloads`, "
@@ -88,17 +88,17 @@ def path_components(topology: Topology, a: str, b: str) -> tuple[Component, ...]
 
     Only the direct path counts: KubeSpan does not relay through a third node.
     """
-    one = topology.machine(a)
-    two = topology.machine(b)
-    local = one.site == two.site
+    source = topology.machine(a)
+    target = topology.machine(b)
+    same_site = source.site == target.site
     directions = (topology.link_between(a, b), topology.link_between(b, a))
     links = tuple({link.name: link for link in directions if link}.values())
-    if never_meet(topology, one, two) or not (links or local):
+    if never_meet(topology, source, target) or not (links or same_site):
         return None
     if any(exceeds_mtu(topology, link) for link in links):
         return None
     overlay = topology.overlay
-    return links if overlay is None or (local and overlay.allow_down_peer_bypass) else (*links, overlay)
+    return links if overlay is None or (same_site and overlay.allow_down_peer_bypass) else (*links, overlay)
 
 
 def network_classes(
@@ -198,10 +198,12 @@ def control_plane_available(given: Conditions[T]) -> T:
     parts = [given.works(controller) for controller in controllers]
     if api is not None:
         # A controller uses the API server on its own node.
-        local = (tuple(m for m in api.members if m in one.members) for one in controllers)
+        local_servers = (
+            tuple(m for m in api.members if m in controller.members) for controller in controllers
+        )
         parts += [
             api_available(given, api, servers)
-            for servers in dict.fromkeys([api.members, *filter(None, local)])
+            for servers in dict.fromkeys([api.members, *filter(None, local_servers)])
         ]
     return given.all_of(parts)
 
@@ -263,11 +265,19 @@ def dependencies(topology: Topology, workload: Workload) -> list[tuple[str, str]
 
 def reaches(given: Conditions[T], clients: Iterable[str], servers: Iterable[str]) -> T:
     """The two sets of machines share a site, or a network path between them works."""
-    near, far = ([given.topology.machine(name) for name in names if name] for names in (clients, servers))
-    if not near or not far or not {m.site for m in near}.isdisjoint(m.site for m in far):
+    client_machines, server_machines = (
+        [given.topology.machine(name) for name in names if name] for names in (clients, servers)
+    )
+    if (
+        not client_machines
+        or not server_machines
+        or not {m.site for m in client_machines}.isdisjoint(m.site for m in server_machines)
+    ):
         return given.all_of(())
-    ones, others = (network_classes(given.topology, machines) for machines in (near, far))
-    return given.any_of(given.path(a[0].name, b[0].name) for a in ones for b in others)
+    client_classes, server_classes = (
+        network_classes(given.topology, machines) for machines in (client_machines, server_machines)
+    )
+    return given.any_of(given.path(a[0].name, b[0].name) for a in client_classes for b in server_classes)
 
 
 def workers_by_site(topology: Topology, key: Callable[[str], Hashable] | None = None) -> list[list[str]]:
@@ -311,7 +321,7 @@ def services_available(
     topology = given.topology
 
     @cache
-    def own(name: str) -> T:
+    def available_in_isolation(name: str) -> T:
         match component := topology[name]:
             case RaftGroup():
                 return raft_available(given, component)
@@ -328,23 +338,27 @@ def services_available(
         return given.works(component)
 
     @cache
-    def met(client: str, service: str) -> T:
+    def dependency_met(client: str, service: str) -> T:
         need = topology[service]
-        near = given.nodes_of(topology[client])
-        far = given.nodes_of(need)
+        client_nodes = given.nodes_of(topology[client])
+        service_nodes = given.nodes_of(need)
         # A DaemonSet on all of the client's nodes is ready wherever the client is; its other nodes do not matter.
         daemon = isinstance(need, Workload) and need.controller == "daemonset" and need.min_ready == 1
-        if daemon and all(far) and set(far).issuperset(near):
+        if daemon and all(service_nodes) and set(service_nodes).issuperset(client_nodes):
             return given.works(need)
-        return given.all_of([own(service), reaches(given, near, far)])
+        return given.all_of([available_in_isolation(service), reaches(given, client_nodes, service_nodes)])
 
     if only is None:
         services = {*topology.service_names, *(w.name for w in topology.workloads if not w.group)}
-        first = (*topology.raft_groups, *topology.workloads, *topology.services)
-        only = dict.fromkeys([*(one.name for one in first if one.name in services), *topology.service_names])
-    found = {}
+        listed_first = (*topology.raft_groups, *topology.workloads, *topology.services)
+        only = dict.fromkeys(
+            [*(service.name for service in listed_first if service.name in services), *topology.service_names]
+        )
+    availability = {}
     for name in only:
         component = topology[name]
         edges = dependencies(topology, component) if isinstance(component, Workload) else ()
-        found[name] = given.all_of([own(name), *(met(*edge) for edge in edges)])
-    return found
+        availability[name] = given.all_of(
+            [available_in_isolation(name), *(dependency_met(*edge) for edge in edges)]
+        )
+    return availability

@@ -1,4 +1,4 @@
-"""The one vocabulary of states, the same in predicted, planned, executed and observed timelines."""
+"""The component states shared by predicted, planned, executed and observed timelines."""
 
 from __future__ import annotations
 
@@ -53,5 +53,5 @@ SERVICES = ("etcd", "kubernetes-api", *PROFILES, "mesh", "management")
 
 
 def worse(a: State, b: State) -> State:
-    """Gives the state that is worse for whoever depends on both."""
+    """Return the more severe of two states."""
     return a if a.severity >= b.severity else b

@@ -1,4 +1,4 @@
-"""The name that was perhaps meant, found without hanging on a long list of long names."""
+"""Find "did you mean" suggestions in bounded time."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ _LONGEST = 80
 
 
 def near_names(name: str, known: Iterable[str]) -> list[str]:
-    """Gives the one known name that is nearest, or none where nothing is near.
+    """Return a list with the closest known name, or an empty list if none is close.
 
-    Only the first 500 names of nearly the same length are looked at, and no name of more than 80 characters.
+    Only the first 500 names of similar length are compared. Names over 80 characters get no suggestion.
     """
     if len(name) > _LONGEST:
         return []
-    alike = (other for other in known if abs(len(other) - len(name)) <= 3 + len(name) // 3)
-    return get_close_matches(name, list(islice(alike, _MOST)), n=1)
+    candidates = (other for other in known if abs(len(other) - len(name)) <= 3 + len(name) // 3)
+    return get_close_matches(name, list(islice(candidates, _MOST)), n=1)

@@ -1,4 +1,4 @@
-"""Timeline: when. Per component, intervals of state with their cause; measured series beside them."""
+"""The history of a cluster: state intervals, events and time series for each component."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ if TYPE_CHECKING:
 
 Origin = Literal["predicted", "planned", "executed", "observed"]
 Span = tuple[float, float]
-"""An instant as far as it is known: the earliest and the latest, in seconds from a timeline's zero."""
+"""The earliest and latest possible time of an instant, in seconds from the start of a timeline."""
 LAST_EPOCH = 253402300799.0
-"""The last second of the year 9999, the last that a date can be made of."""
+"""The last second of the year 9999, which is the upper limit of `datetime`."""
 
 
 NOT_THERE_YET = "not there yet"
-"""The cause of a component's first state where it was not made yet: it is not up, and nothing is wrong with it."""
+"""The cause of an initial state in which a component does not exist yet. This is not a failure."""
 
 
 @dataclass(frozen=True)
@@ -129,10 +129,10 @@ class Timeline:
 
     @cached_property
     def _by_component(self) -> dict[str, tuple[Interval, ...]]:
-        found: dict[str, list[Interval]] = {}
+        grouped: dict[str, list[Interval]] = {}
         for interval in self.intervals:
-            found.setdefault(interval.component, []).append(interval)
-        return {name: tuple(intervals) for name, intervals in found.items()}
+            grouped.setdefault(interval.component, []).append(interval)
+        return {name: tuple(intervals) for name, intervals in grouped.items()}
 
     @property
     def components(self) -> tuple[str, ...]:
@@ -168,6 +168,7 @@ class Timeline:
         return 1.0 - self.downtime(component) / self.horizon if self.horizon > 0 else 1.0
 
     def only(self, components: Iterable[str]) -> Timeline:
+        """Return a copy restricted to the named components."""
         wanted = set(components)
         return replace(
             self,
@@ -179,15 +180,17 @@ class Timeline:
     def shifted(self, seconds: float) -> Timeline:
         """Return a copy with `seconds` added to all times, dropping anything before 0."""
 
-        def moved(intervals: Iterable[Interval]) -> tuple[Interval, ...]:
-            kept = (i for i in intervals if i.end + seconds > 0)
-            return tuple(replace(i, start=max(0.0, i.start + seconds), end=i.end + seconds) for i in kept)
+        def shift_intervals(intervals: Iterable[Interval]) -> tuple[Interval, ...]:
+            remaining = (i for i in intervals if i.end + seconds > 0)
+            return tuple(
+                replace(i, start=max(0.0, i.start + seconds), end=i.end + seconds) for i in remaining
+            )
 
         return replace(
             self,
             horizon=max(0.0, self.horizon + seconds),
-            intervals=moved(self.intervals),
-            parts=moved(self.parts),
+            intervals=shift_intervals(self.intervals),
+            parts=shift_intervals(self.parts),
             events=tuple(replace(e, time=e.time + seconds) for e in self.events if e.time + seconds >= 0),
             series=tuple(replace(s, times=tuple(t + seconds for t in s.times)) for s in self.series),
             epoch=None if self.epoch is None else self.epoch - seconds,
@@ -216,7 +219,7 @@ class Timeline:
         )
 
     def __sub__(self, other: Timeline) -> tuple[Difference, ...]:
-        """Gives where two histories differ: the stretches in which both know a component and disagree."""
+        """Return the periods in which both timelines cover a component and its states differ."""
         return tuple(_differences(self, other))
 
     def to_frame(self) -> pd.DataFrame:
@@ -346,7 +349,7 @@ def _words(value: object, what: str) -> tuple[str, ...]:
 
 @dataclass(frozen=True)
 class Difference:
-    """A stretch in which two histories say different things of one component."""
+    """A period in which two timelines disagree about the state of a component."""
 
     component: str
     start: float
@@ -358,9 +361,11 @@ class Difference:
 def _differences(a: Timeline, b: Timeline) -> Iterator[Difference]:
     for component in sorted(set(a.components) & set(b.components)):
         end = min(a.horizon, b.horizon)
-        cuts = sorted({t for i in (*a.of(component), *b.of(component)) for t in (i.start, i.end) if t <= end})
+        boundaries = sorted(
+            {t for i in (*a.of(component), *b.of(component)) for t in (i.start, i.end) if t <= end}
+        )
         last: Difference | None = None
-        for start, stop in itertools.pairwise(cuts):
+        for start, stop in itertools.pairwise(boundaries):
             ours = a.state_at(component, start)
             theirs = b.state_at(component, start)
             if ours is None or theirs is None or ours == theirs:
@@ -399,10 +404,10 @@ class Lane:
 
     Examples
     --------
-    >>> lane = Lane("etcd")
-    >>> lane.at(60.0, State.NO_LEADER, "master-1 lost power")
-    >>> lane.at(61.3, State.UP, "master-2 leads")
-    >>> [(str(i.state), i.start, i.end) for i in lane.until(100.0)]
+    >>> builder = IntervalBuilder("etcd")
+    >>> builder.set_state(60.0, State.NO_LEADER, "master-1 lost power")
+    >>> builder.set_state(61.3, State.UP, "master-2 leads")
+    >>> [(str(i.state), i.start, i.end) for i in builder.build(100.0)]
     [('up', 0.0, 60.0), ('no-leader', 60.0, 61.3), ('up', 61.3, 100.0)]
     """
 
@@ -429,6 +434,7 @@ class Lane:
         self._changes.append((time, state, cause))
 
     def until(self, end: float) -> list[Interval]:
+        """Return the intervals up to `end` seconds."""
         ends = [time for time, _, _ in self._changes[1:]] + [end]
         return [
             Interval(self.component, state, start, min(stop, end), cause)

@@ -1,4 +1,4 @@
-"""Topology: what there is. Typed components and typed relations on a networkx graph."""
+"""The structure of a cluster: its components, with lookups and a networkx graph of their relations."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
 C = TypeVar("C", bound=Component)
 
-# The fields of a component that name machines; a component that names none any more leaves with its last one.
+# The field that lists each component's machines. Removing the last of them also removes the component.
 _MEMBER_FIELDS = {
     RaftGroup: "voters",
     Service: "members",
@@ -54,11 +54,14 @@ class UnknownComponent(MeshlabError):
     """The topology has no component with this name. The message suggests the closest match."""
 
     def __init__(self, name: str, known: Iterable[str], what: str = "component") -> None:
-        there = list(known)
-        near = get_close_matches(name, there, n=1)
-        hint = f"did you mean {near[0]!r}?" if near else f"available: {', '.join(there)}" if there else ""
-        # A whole topology's names would bury the message.
-        hint = hint if near or len(there) <= 20 else ""
+        known_names = list(known)
+        close_matches = get_close_matches(name, known_names, n=1)
+        if close_matches:
+            hint = f"did you mean {close_matches[0]!r}?"
+        elif 0 < len(known_names) <= 20:  # A longer list would bury the message.
+            hint = f"available: {', '.join(known_names)}"
+        else:
+            hint = ""
         super().__init__(f"unknown {what} {name!r}" + (f"; {hint}" if hint else ""))
         self.name = name
 
@@ -110,8 +113,10 @@ class Topology:
 
     def of(self, cls: type[C]) -> tuple[C, ...]:
         """Return the components of one kind, in spec order. Applications are a kind of their own."""
-        found = (component for component in self.components if isinstance(component, cls))
-        return tuple(one for one in found if cls is not Workload or not isinstance(one, Application))
+        instances = (component for component in self.components if isinstance(component, cls))
+        return tuple(
+            instance for instance in instances if cls is not Workload or not isinstance(instance, Application)
+        )
 
     @cached_property
     def hosts(self) -> tuple[Host, ...]:
@@ -230,7 +235,7 @@ class Topology:
 
     def _typed(self, name: str, cls: type[C]) -> C:
         if name not in self:
-            raise UnknownComponent(name, (one.name for one in self.of(cls)))
+            raise UnknownComponent(name, (candidate.name for candidate in self.of(cls)))
         component = self[name]
         if not isinstance(component, cls):
             raise MeshlabError(f"{name!r} is a {component.kind}, not a {cls.kind}")
@@ -245,11 +250,11 @@ class Topology:
 
     @cached_property
     def _machines_by_place(self) -> dict[str, list[Machine]]:
-        found: dict[str, list[Machine]] = {}
+        by_place: dict[str, list[Machine]] = {}
         for machine in self.machines:
             for place in {machine.name, machine.host, machine.zone, machine.site}:
-                found.setdefault(place, []).append(machine)
-        return found
+                by_place.setdefault(place, []).append(machine)
+        return by_place
 
     def link_between(self, a: str, b: str) -> Link | None:
         """Return the most specific link between two machines, zones or sites, or None."""
@@ -262,13 +267,13 @@ class Topology:
         return {}
 
     def _most_specific_link(self, a: str, b: str) -> Link | None:
-        for x in self._places(a):
-            for y in self._places(b):
-                if x == y and a != b and x in (a, b):
+        for place_a in self._places(a):
+            for place_b in self._places(b):
+                if place_a == place_b and a != b and place_a in (a, b):
                     continue
-                found = self._link_index.get(frozenset((x, y)))
-                if found:
-                    return found
+                link = self._link_index.get(frozenset((place_a, place_b)))
+                if link:
+                    return link
         return None
 
     @cached_property
@@ -291,34 +296,34 @@ class Topology:
         UnknownComponent
             A name is not in the topology.
         """
-        gone = {name for name in names if self[name]}
-        gone |= {z.name for z in self.zones if z.site in gone}
-        gone |= {m.name for m in self.machines if {m.host, m.zone, m.site} & gone}
-        gone |= {link.name for link in self.links if {link.a, link.b} & gone}
-        kept: list[Component] = []
+        removed = {name for name in names if self[name]}
+        removed |= {z.name for z in self.zones if z.site in removed}
+        removed |= {m.name for m in self.machines if {m.host, m.zone, m.site} & removed}
+        removed |= {link.name for link in self.links if {link.a, link.b} & removed}
+        remaining: list[Component] = []
         for component in self.components:
-            if component.name in gone:
+            if component.name in removed:
                 continue
             member_field = _MEMBER_FIELDS.get(type(component))
             members = getattr(component, member_field) if member_field else ()
             if isinstance(component, Application):
-                local = component.controller != "daemonset" and any(
+                has_local_data = component.controller != "daemonset" and any(
                     c.type == "local" for c in component.claims
                 )
-                if local and component.machines and gone.issuperset(component.machines):
-                    gone.add(component.name)  # all of its data was on those machines
+                if has_local_data and component.machines and removed.issuperset(component.machines):
+                    removed.add(component.name)  # all of its data was on those machines
                     continue
-                component = _without_machines(component, gone)
+                component = _without_machines(component, removed)
             elif members:
-                left = tuple(m for m in members if m not in gone)
-                if not left:
-                    gone.add(component.name)
+                remaining_members = tuple(m for m in members if m not in removed)
+                if not remaining_members:
+                    removed.add(component.name)
                     continue
-                if left != members:
-                    component = replace(component, **{member_field: left})  # type: ignore[arg-type]
-            kept.append(component)
-        drawn = tuple(edge for edge in self.drawn if not {edge.source, edge.target} & gone)
-        return replace(self, components=tuple(kept), drawn=drawn)
+                if remaining_members != members:
+                    component = replace(component, **{member_field: remaining_members})  # type: ignore[arg-type]
+            remaining.append(component)
+        drawn = tuple(edge for edge in self.drawn if not {edge.source, edge.target} & removed)
+        return replace(self, components=tuple(remaining), drawn=drawn)
 
     def with_component(self, component: Component) -> Topology:
         """Return a copy with the component added, replacing any of the same name."""
@@ -387,14 +392,17 @@ def _without_machines(workload: Workload, gone: set[str]) -> Workload:
     if gone.isdisjoint(workload.machines):
         return workload
     pods = workload.bound
-    left = tuple(machine for machine in pods if machine and machine not in gone)
+    remaining = tuple(machine for machine in pods if machine and machine not in gone)
     if workload.controller in ("daemonset", "static"):
-        return replace(workload, machines=left, replicas=len(left), unscheduled=0)
+        return replace(workload, machines=remaining, replicas=len(remaining), unscheduled=0)
     return replace(
-        workload, machines=left, replicas=len(pods), unscheduled=len(pods) - len(left) if left else 0
+        workload,
+        machines=remaining,
+        replicas=len(pods),
+        unscheduled=len(pods) - len(remaining) if remaining else 0,
     )
 
 
 def attributes(component: Component) -> dict[str, Any]:
-    """Gives a component's own fields by name, for exports and tables."""
+    """Return a component's field values by name, for exports and tables."""
     return {f.name: getattr(component, f.name) for f in fields(component)}

@@ -1,4 +1,7 @@
-"""Values with units as people write them: ``250ms``, ``1Gbps``, ``4TiB``; seconds, bits/s, bytes inside."""
+"""Parse and format values with units, such as ``250ms``, ``1Gbps`` and ``4TiB``.
+
+The base units are seconds, bits per second and bytes.
+"""
 
 from __future__ import annotations
 
@@ -70,7 +73,7 @@ class UnitError(ValueError):
 
 
 def parse(text: str | int | float, dimension: Dimension) -> float:
-    """Gives a value in seconds, bits/s, bytes, a share of one, or events per second.
+    """Parse a value to seconds, bits per second, bytes, a fraction, or events per second.
 
     Parameters
     ----------
@@ -83,15 +86,15 @@ def parse(text: str | int | float, dimension: Dimension) -> float:
     Raises
     ------
     UnitError
-        The text is not a number with a unit of that dimension; the message names the units that are.
+        The text is not a number with a unit of that dimension. The message lists valid units.
 
     Examples
     --------
-    >>> parse("250ms", "duration")
+    >>> parse_with_unit("250ms", "duration")
     0.25
-    >>> parse("1h30m", "duration")
+    >>> parse_with_unit("1h30m", "duration")
     5400.0
-    >>> parse("4TiB", "size")
+    >>> parse_with_unit("4TiB", "size")
     4398046511104.0
     """
     if isinstance(text, bool):
@@ -114,13 +117,15 @@ def parse(text: str | int | float, dimension: Dimension) -> float:
         if number == 0:
             return 0.0
         raise UnitError(f"{text!r} has no unit; write for example {EXAMPLES[dimension]}")
-    known = next((name for name, units in UNITS.items() if unit in units), None)
-    if known:
-        raise UnitError(f"{text!r} is a {known}; expected a {dimension}, for example {EXAMPLES[dimension]}")
-    near = [name for name in table if name.lower() == unit.lower()]
-    meant = f"did you mean {near[0]!r}? " if near else ""
+    actual_dimension = next((name for name, units in UNITS.items() if unit in units), None)
+    if actual_dimension:
+        raise UnitError(
+            f"{text!r} is a {actual_dimension}; expected a {dimension}, for example {EXAMPLES[dimension]}"
+        )
+    case_variants = [name for name in table if name.lower() == unit.lower()]
+    hint = f"did you mean {case_variants[0]!r}? " if case_variants else ""
     raise UnitError(
-        f"unknown unit {unit!r} in {text!r}; {meant}units of a {dimension}: {', '.join(filter(None, table))}"
+        f"unknown unit {unit!r} in {text!r}; {hint}units of a {dimension}: {', '.join(filter(None, table))}"
     )
 
 
@@ -132,9 +137,9 @@ def _finite(value: float, text: object) -> float:
 
 def quantity(value: object) -> float | None:
     """Parse a Kubernetes quantity (``500m``, ``16Gi``, ``1e3``); return None if it is invalid."""
-    found = _QUANTITY.fullmatch(str(value))
+    match = _QUANTITY.fullmatch(str(value))
     # Decimal arithmetic makes equal quantities (700m, 0.7) equal floats.
-    return float(Decimal(found[1]) * _SUFFIXES[found[2]]) if found and found[2] in _SUFFIXES else None
+    return float(Decimal(match[1]) * _SUFFIXES[match[2]]) if match and match[2] in _SUFFIXES else None
 
 
 def go_duration(text: str) -> float | None:
@@ -149,18 +154,18 @@ def go_duration(text: str) -> float | None:
 def sum_duration(text: str, units: Mapping[str, float]) -> float | None:
     """Add up the terms of an unsigned duration (``1m8.5s``); return None if it is invalid."""
     total = 0.0
-    at = 0
-    while at < len(text):
-        term = DURATION_TERM.match(text, at)
+    position = 0
+    while position < len(text):
+        term = DURATION_TERM.match(text, position)
         if term is None or term[2] not in units:
             return None
         total += float(term[1]) * units[term[2]]
-        at = term.end()
-    return total if at else None
+        position = term.end()
+    return total if position else None
 
 
 def duration(seconds: float) -> str:
-    """Gives seconds as a person reads them: ``1.3 s``, ``4 min 10 s``, ``2.5 h``, ``3.1 d``."""
+    """Format seconds for display: ``1.3 s``, ``4 min 10 s``, ``2.5 h``, ``3.1 d``."""
     magnitude = abs(seconds)
     if magnitude == 0:
         return "0 s"
@@ -180,7 +185,7 @@ def duration(seconds: float) -> str:
 
 
 def size(count: float) -> str:
-    """Gives bytes in the binary unit that keeps the number short: ``3.6 TiB``."""
+    """Format bytes in binary units: ``3.6 TiB``."""
     value = float(count)
     for unit in ("B", "KiB", "MiB", "GiB", "TiB"):
         if abs(value) < 1024:
@@ -190,7 +195,7 @@ def size(count: float) -> str:
 
 
 def rate(bits_per_second: float) -> str:
-    """Gives a bandwidth in decimal units: ``1 Gbps``."""
+    """Format a bandwidth in decimal units: ``1 Gbps``."""
     value = float(bits_per_second)
     for unit in ("bps", "kbps", "Mbps", "Gbps"):
         if abs(value) < 1000:

@@ -1,4 +1,4 @@
-"""Where a user keeps what can be made again."""
+"""Locate the per-user cache directory."""
 
 from __future__ import annotations
 
@@ -7,6 +7,6 @@ from pathlib import Path
 
 
 def user_cache() -> Path:
-    """Gives meshlab's folder in the user's cache (XDG Base Directory Specification), which may not be there yet."""
-    chosen = os.environ.get("XDG_CACHE_HOME")
-    return (Path(chosen) if chosen else Path.home() / ".cache") / "meshlab"
+    """Return meshlab's cache directory (XDG Base Directory Specification). It may not exist yet."""
+    cache_home = os.environ.get("XDG_CACHE_HOME")
+    return (Path(cache_home) if cache_home else Path.home() / ".cache") / "meshlab"

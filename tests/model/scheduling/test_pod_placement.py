@@ -117,7 +117,7 @@ def test_where_a_lost_pod_can_move(fields: str, lost: str, target: str, cause: s
     topology = cluster(f"db, machines: [a1], {fields}", "web, needs: [db]")
     row = loss(topology, lost)
     assert place(topology).after_loss(row.machines).nodes["db"] == (target,)
-    assert [one.causes[0][0] for one in row.pinned] == ([cause] if cause else [])
+    assert [pods.causes[0][0] for pods in row.pinned] == ([cause] if cause else [])
     assert row.unavailable == (("db", "web") if cause else ())
 
 
@@ -133,7 +133,7 @@ def test_preemption_evicts_no_more_pods_than_necessary(preempts: str, pending: t
         f"api, machines: [b1], cores: 2, priority: 10, preempts: {preempts}",
         "batch, machines: [a1, a2, c1], replicas: 12, cores: 1",
     )
-    assert [(one.workload, one.pods) for one in loss(topology, "b1").pending] == [pending]
+    assert [(pods.workload, pods.pods) for pods in loss(topology, "b1").pending] == [pending]
 
 
 @pytest.mark.parametrize("change", [{"memory": 0.0}, {"gaps": ("memory: assumed",)}])

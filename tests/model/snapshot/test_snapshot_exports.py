@@ -50,7 +50,7 @@ def outcomes(snapshot, kind="Pod"):
 
 
 def without_kinds():
-    items = [{key: one[key] for key in one.keys() - {"kind", "apiVersion"}} for one in OBJECTS]
+    items = [{key: item[key] for key in item.keys() - {"kind", "apiVersion"}} for item in OBJECTS]
     return json.dumps({"items": items, "metadata": {}})
 
 

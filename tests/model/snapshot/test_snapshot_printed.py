@@ -169,14 +169,17 @@ def test_table_has_a_namespace_only_if_its_command_was_saved():
 
 
 def test_top_yields_metrics():
-    node, silent, pod = parse(
+    node, unmeasured, pod = parse(
         "NAME  CPU(cores)  CPU(%)  MEMORY(bytes)  MEMORY(%)\nn1  250m  6%  900Mi  11%\nn2"
         + "  <unknown>" * 4,
         "POD  NAME  CPU(cores)  MEMORY(bytes)\nweb  app  5m  20Mi\nweb  proxy  1m  8Mi",
     )
     assert (node.kind, node.get("usage")) == ("NodeMetrics", {"cpu": "250m", "memory": "900Mi"})
-    assert silent.get("usage") == {}
-    assert {one["name"]: one["usage"]["cpu"] for one in pod.get("containers")} == {"app": "5m", "proxy": "1m"}
+    assert unmeasured.get("usage") == {}
+    assert {container["name"]: container["usage"]["cpu"] for container in pod.get("containers")} == {
+        "app": "5m",
+        "proxy": "1m",
+    }
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,6 @@
-"""Every broken spec in tests/data/broken gives exactly the problems in the file beside it, and no traceback.
+"""Each spec in tests/data/broken reports exactly the errors in its ``.problems`` file.
 
-``MESHLAB_REWRITE=1`` writes the expected files anew; read every changed line before committing it.
+``MESHLAB_REWRITE=1`` regenerates those files; review the diff before committing it.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ def test_a_broken_spec_gives_all_its_problems_with_their_lines(file: Path) -> No
     with pytest.raises(InputError) as caught:
         parse(file.read_text(encoding="utf-8"), file.name)
 
-    told = f"{caught.value}\n"
+    message = f"{caught.value}\n"
     if os.environ.get("MESHLAB_REWRITE"):
-        expected.write_text(told, encoding="utf-8")
-    assert told == expected.read_text(encoding="utf-8")
+        expected.write_text(message, encoding="utf-8")
+    assert message == expected.read_text(encoding="utf-8")
     assert caught.value.exit_code == 2
     assert all(problem.line > 0 for problem in caught.value.problems)
 

@@ -1,4 +1,4 @@
-"""The spec format: round trip, published schema, lines, and that no input whatever gives a traceback."""
+"""Spec round trips, the published JSON Schema, and robustness against malformed input."""
 
 from __future__ import annotations
 
@@ -33,10 +33,10 @@ def same(a: Topology, b: Topology) -> bool:
 def test_what_is_dumped_loads_to_the_same_topology() -> None:
     cluster = reference()
 
-    again = parse(dump(cluster))
+    reloaded = parse(dump(cluster))
 
-    assert again.components == cluster.components
-    assert same(again, cluster)
+    assert reloaded.components == cluster.components
+    assert same(reloaded, cluster)
 
 
 def test_dumping_twice_gives_the_same_text() -> None:
@@ -196,5 +196,5 @@ def test_every_text_and_number_is_written_so_that_both_versions_of_yaml_read_it_
 def test_arrows_go_with_a_group_whose_machines_are_all_gone() -> None:
     cluster = reference()
     assert any("workers" in (edge.source, edge.target) for edge in cluster.drawn)
-    left = cluster.without("worker-1", "worker-2", "worker-3")
-    assert all(edge.source in left and edge.target in left for edge in left.drawn)
+    remaining = cluster.without("worker-1", "worker-2", "worker-3")
+    assert all(edge.source in remaining and edge.target in remaining for edge in remaining.drawn)

@@ -1,10 +1,12 @@
-"""The forms that secrets have in logs, configurations and manifests: by which word each is found, and how far it goes.
+"""Patterns that locate secrets in logs, configurations and manifests.
 
-Private keys (PEM, also in base64, as talosconfig, kubeconfig and machine configurations have them); tokens that show
-by their own form (Vault, AWS, GitHub, age, JSON web tokens, bearer); the values of what is called a password, a token
-or a secret, which is what Talos itself redacts (siderolabs/talos pkg/machinery/config/types, `Redact`); join tokens on
-kernel command lines; passwords in addresses and in a pod's environment; shares of an unseal key; what a Kubernetes
-Secret holds.
+They cover:
+
+- PEM private keys, including the base64 form in talosconfig, kubeconfig and machine configurations;
+- tokens with a recognisable format (Vault, AWS, GitHub, age, JWT, bearer);
+- password, token and secret fields, as in Talos (siderolabs/talos pkg/machinery/config/types, `Redact`);
+- join tokens on kernel command lines, and passwords in URLs and pod environments;
+- unseal key shares and the data of Kubernetes Secrets.
 """
 
 from __future__ import annotations
@@ -23,20 +25,20 @@ Match = re.Match[bytes]
 
 
 class Form(NamedTuple):
-    """One form of secrets.
+    """A rule that detects one type of secret.
 
     Parameters
     ----------
-    what
-        What it is, as the incident's manifest says it.
-    words
-        How it begins, in small letters; one of them stands wherever there is one.
-    then
-        How it goes on in the same line, in small letters, as far as a quick look can tell.
+    label
+        The type of secret, as listed in the incident manifest.
+    keywords
+        Lowercase prefixes. Every match starts with one of them.
+    prefilter
+        A cheap lowercase regex for the text that follows the keyword on the same line.
     secret
-        What is matched where the word begins: its group ``secret`` is masked.
-    is_one
-        Tells a secret from what only looks like one.
+        The full regex, matched at the keyword. Its ``secret`` group is masked. None for Kubernetes Secrets.
+    confirm
+        Returns False for a match that is a false positive.
     """
 
     what: str
@@ -46,7 +48,7 @@ class Form(NamedTuple):
     is_one: Callable[[Match], bool] = lambda match: True
 
     def spans(self, data: bytes, at: int, more: bool) -> list[Span]:
-        """Gives the bytes that are secret where one of the words stands; `MORE` where what has not come yet decides."""
+        """Return the byte ranges to mask for the keyword at `offset`, or `NEEDS_MORE_INPUT`."""
         if self.secret is None:
             return secret_values(data, at, more=more)
         match = self.secret.match(data, at)
@@ -69,45 +71,45 @@ _NO_SECRET = re.compile(
     rb"|\$[({]|\$[A-Z_]+$|\{\{|/(?:var|etc|run|usr|home|opt|tmp|mnt|secrets?|vault)/|file:"
 )
 _NAME_OF_OBJECT = re.compile(rb"(?!.*[a-z0-9]{24})(?:[a-z0-9.-]{1,63}/)?[a-z][a-z0-9]*(?:[-.][a-z0-9]+)*$")
-"""What Kubernetes calls its objects: `secret="kube-system/vault-tls"` names one and holds nothing."""
+"""A Kubernetes object name. `secret="kube-system/vault-tls"` is a reference and needs no masking."""
 _MADE_UP = re.compile(rb"(?=[^\d]*\d)(?=[^A-Za-z]*[A-Za-z])[\w.~+/=:-]{12,}")
 _ALONE = re.compile(rb"[ \t-]*[\w.-]*$")
 
 
 def _alone(match: Match) -> bool:
-    """Tells whether this is a line of YAML: a name, a colon and a text without quotes."""
+    """Return whether the match is a YAML ``key: value`` line with an unquoted value."""
     if "gap" not in match.re.groupindex or match["quote"] or match["gap"][:1] != b":" or match["gap"] == b":":
         return False
     return _ALONE.match(_before(match)) is not None
 
 
 def _before(match: Match) -> bytes:
-    """Gives what stands in the line before a match."""
+    """Return up to 200 bytes that precede the match on its line."""
     data = match.string
     return data[max(data.rfind(b"\n", 0, match.start()) + 1, match.start() - 200) : match.start()]
 
 
 def _in_yaml(match: Match, more: bool) -> list[Span]:
-    """Gives all of a text without quotes: it goes on to the end of its line, or in the deeper lines after a bar."""
+    """Return the spans of an unquoted YAML value: the rest of the line, or each line of a block scalar."""
     data = match.string
     begin = match.start("secret")
     end = _line_end(data, begin)
     comment = data.find(b" #", begin, end)
-    last = end if comment < 0 else comment
-    if not BLOCK.match(data[begin:last]):
-        return MORE if more and end == len(data) else [(begin, begin + len(data[begin:last].rstrip()))]
-    line = data.rfind(b"\n", 0, match.start()) + 1
-    width = len(data[line:begin]) - len(data[line:begin].lstrip(b" -"))
-    found: list[Span] = []
+    value_end = end if comment < 0 else comment
+    if not BLOCK.match(data[begin:value_end]):
+        return MORE if more and end == len(data) else [(begin, begin + len(data[begin:value_end].rstrip()))]
+    key_line_start = data.rfind(b"\n", 0, match.start()) + 1
+    key_indent = len(data[key_line_start:begin]) - len(data[key_line_start:begin].lstrip(b" -"))
+    spans: list[Span] = []
     while end < len(data):
-        first = end + 1
+        line_start = end + 1
         end = _line_end(data, end + 1)
-        text = data[first:end]
-        if text.strip() and len(text) - len(text.lstrip(b" ")) <= width:
-            return found
+        text = data[line_start:end]
+        if text.strip() and len(text) - len(text.lstrip(b" ")) <= key_indent:
+            return spans
         if text.strip():
-            found.append((first, end))
-    return MORE if more else found
+            spans.append((line_start, end))
+    return MORE if more else spans
 
 
 def _line_end(data: bytes, at: int) -> int:
@@ -124,28 +126,28 @@ def _holds_a_key(match: Match) -> bool:
 
 
 def _made_up(match: Match) -> bool:
-    """Tells a token from a word: `bearer token authentication` holds none."""
+    """Return whether the value looks generated, unlike the words in `bearer token authentication`."""
     return _MADE_UP.match(match["secret"]) is not None
 
 
 def _is_value(match: Match) -> bool:
-    """Tells the value of a name from what stands in its place, and from the next word of a sentence."""
+    """Return whether the match is an assigned value, and not a placeholder or the next word of a sentence."""
     value = match["secret"]
     if _NO_SECRET.match(value):
         return False
     if match["quote"]:
         return True
     if match["named"]:
-        return False  # JSON puts a secret in quotes: this is a number
+        return False  # An unquoted JSON value is a number, not a secret.
     if b"=" in match["gap"] and match["gap"][-1:] not in b" \t":
         return True
     after = match.string[match.end() : match.end() + 200].split(b"\n", 1)[0].strip()
-    alone = _ALONE.match(_before(match)) is not None and after[:1] in (b"", b"#")
-    return alone or _MADE_UP.match(value) is not None
+    fills_line = _ALONE.match(_before(match)) is not None and after[:1] in (b"", b"#")
+    return fills_line or _MADE_UP.match(value) is not None
 
 
 def _is_phrase(match: Match) -> bool:
-    """Tells a password, which may have blanks, from what only stands in its place."""
+    """Return whether the match is a password. Unquoted YAML passwords may contain spaces."""
     return _is_value(match) or (_alone(match) and not _NO_SECRET.match(match["secret"]))
 
 
@@ -175,7 +177,7 @@ FORMS = (
         re.compile(
             rb"-----BEGIN [A-Z0-9 ]*PRIVATE KEY[A-Z ]*-----"
             rb"(?P<secret>(?>(?!-----)[\s\S]){1,60000}+(?=-----END)"
-            rb"|(?>(?:\s|\\[nr])*[A-Za-z0-9+/=]{40,})*+(?:(?:\s|\\[nr])*[A-Za-z0-9+/=]*\Z)?)"  # one that is cut
+            rb"|(?>(?:\s|\\[nr])*[A-Za-z0-9+/=]{40,})*+(?:(?:\s|\\[nr])*[A-Za-z0-9+/=]*\Z)?)"  # truncated key
         ),
     ),
     Form(
@@ -246,7 +248,7 @@ FORMS = (
         re.compile(rb"(?<!initial-cluster-)(?i:token)" + _VALUE),
         _is_value,
     ),
-    Form("password", (b"auth",), _SEPARATED, re.compile(rb"\b(?i:auth)" + _VALUE), _made_up),  # of a registry
+    Form("password", (b"auth",), _SEPARATED, re.compile(rb"\b(?i:auth)" + _VALUE), _made_up),  # registry auth
     Form(
         "password",  # in a pod's environment
         (b"name:", b'name"', b'name\\"'),
@@ -277,16 +279,16 @@ FORMS = (
     Form("Kubernetes Secret", (b"kind:",), rb"[ \t]*[\"']?secret[\"']?[ \t\r\n]*$"),
 )
 LINES = b"|".join(re.escape(word) + form.then for form in FORMS for word in form.words)
-"""The lines that may hold a secret, in a syntax that RE2 has too, without regard to capitals."""
+"""An RE2-compatible regex for lines that may contain a secret. Match it case-insensitively."""
 _WORDS = tuple((word, number) for number, form in enumerate(FORMS) for word in form.words)
 
 
 def places(text: bytes) -> list[tuple[int, Form]]:
-    """Gives where in a text of small letters a secret may begin, and of which form."""
-    found = []
-    for word, number in _WORDS:
-        at = text.find(word)
-        while at >= 0:
-            found.append((at, number))
-            at = text.find(word, at + 1)
-    return [(at, FORMS[number]) for at, number in sorted(found)]
+    """Return the offset and pattern of every keyword in a lowercase text, ordered by offset."""
+    hits = []
+    for keyword, index in _WORDS:
+        offset = text.find(keyword)
+        while offset >= 0:
+            hits.append((offset, index))
+            offset = text.find(keyword, offset + 1)
+    return [(offset, FORMS[index]) for offset, index in sorted(hits)]

@@ -1,7 +1,7 @@
-"""What a Kubernetes Secret holds, wherever one stands in YAML or JSON.
+"""Locate the values of Kubernetes Secrets embedded in YAML or JSON text.
 
-Its data may come before its kind (kubectl sorts the keys) or after it (the API server and people do not), so from
-either the neighbours are looked through for the other.
+``data`` precedes ``kind`` in kubectl output, which sorts keys, and follows it in API responses and hand-written
+manifests. The scan therefore starts at either key and searches its siblings for the other.
 """
 
 from __future__ import annotations
@@ -13,16 +13,16 @@ from typing import NamedTuple
 
 Span = tuple[int, int]
 MORE: list[Span] = [(-1, -1)]
-"""Stands for: it depends on what has not come yet."""
+"""Sentinel result: the buffer ended before the secret could be delimited."""
 
 _HOLDS = (b"data", b"stringData")
 _LINE = re.compile(rb"(?P<indent>[ -]*)(?P<key>[\w.\"'-]+):(?:[ \t]+(?P<value>[^\r\n]+))?")
 BLOCK = re.compile(rb"[|>][-+\d]*\s*$")
-"""What says in YAML that a text stands in the deeper lines after it."""
+"""The indicator that starts a multi-line YAML string."""
 
 
 class _Member(NamedTuple):
-    """A key of an object with where its value begins and ends; without a key, what has come ends there."""
+    """A mapping key and the byte range of its value. An empty key marks the end of the buffer."""
 
     key: bytes
     begin: int = 0
@@ -31,63 +31,65 @@ class _Member(NamedTuple):
 
 
 def secret_values(data: bytes, at: int, *, more: bool) -> list[Span]:
-    """Gives where the values of a Secret are; nothing where there is none, or `MORE`.
+    """Return the byte ranges of a Secret's values, an empty list for other objects, or `NEEDS_MORE_INPUT`.
 
-    `at` is where its ``data:``, ``stringData:`` or ``kind:`` may stand; in JSON, where the quote before one does.
+    `offset` points at a candidate ``data:``, ``stringData:`` or ``kind:`` key, or in JSON at its opening quote.
     """
-    json = None
+    scanner = None
     if data[at : at + 1] == b'"':
-        first = at - len(data[max(0, at - 7) : at]) + len(data[max(0, at - 7) : at].rstrip(b"\\"))
-        json = _Json(data[first : at + 1])
-        at = first
+        prefix = data[max(0, at - 7) : at]
+        backslashes = len(prefix) - len(prefix.rstrip(b"\\"))
+        quote_start = at - backslashes
+        scanner = _Json(data[quote_start : at + 1])
+        at = quote_start
     else:
-        line = data.rfind(b"\n", 0, at) + 1
-        if data[line:at].removesuffix(b"string").strip(b" -"):
-            return []  # metadata:
-        at = line
-    held: list[Span] = []
-    secret = False
+        line_start = data.rfind(b"\n", 0, at) + 1
+        if data[line_start:at].removesuffix(b"string").strip(b" -"):
+            return []  # A longer key, such as "metadata:".
+        at = line_start
+    spans: list[Span] = []
+    is_secret = False
     seen: set[bytes] = set()
-    for member in json.members(data, at) if json else _yaml_members(data, at):
+    for member in scanner.members(data, at) if scanner else _yaml_members(data, at):
         if not member.key and more:
             return MORE
         if member.key in seen:
-            break  # no map has a key twice
+            break  # A repeated key belongs to the next object.
         seen.add(member.key)
         if member.key == b"kind":
-            if secret or data[member.begin : member.end].strip(b"\\\"' \t\r") != b"Secret":
+            if is_secret or data[member.begin : member.end].strip(b"\\\"' \t\r") != b"Secret":
                 break
-            secret = True
-            if held:
-                return held  # what else it holds stands behind its kind, where it is found from there
+            is_secret = True
+            if spans:
+                return spans  # The scan that starts at "kind" finds any later values.
         elif member.key in _HOLDS:
-            values = json.values(data, member) if json else _yaml_values(data, member)
+            values = scanner.values(data, member) if scanner else _yaml_values(data, member)
             if values is None:
                 break
-            held += values
-        elif not secret and not member.plain:
-            break  # between data and kind there is nothing of that sort
-    return held if secret else []
+            spans += values
+        elif not is_secret and not member.plain:
+            break  # A Secret has only scalars between "data" and "kind".
+    return spans if is_secret else []
 
 
 class _Json:
-    """Objects whose quotes are written so: ``\\"`` where the object stands within a text of JSON."""
+    """Scans JSON objects with a given quote sequence. Quotes are escaped if the JSON is nested in a string."""
 
     def __init__(self, quote: bytes) -> None:
         self._string, self._key, self._pair, self._token = _json_patterns(quote)
 
     def members(self, data: bytes, at: int) -> Iterator[_Member]:
-        """Gives the members of an object from one of them on."""
+        """Yield an object's entries, starting with the one at `offset`."""
         while key := self._key.match(data, at):
             begin = end = key.end()
             plain = data[begin : begin + 1] not in (b"{", b"[")
             depth = 0
             for token in self._token.finditer(data, begin):
                 if token["secret"]:
-                    return  # an object within is a Secret of its own, and is found by itself
+                    return  # A nested Secret gets its own scan.
                 if token["edge"] in (b"{", b"["):
                     if depth and key["key"] in _HOLDS:
-                        return  # a Secret holds texts only
+                        return  # Secret data contains only strings.
                     depth += 1
                 elif token["edge"] in (b"}", b"]"):
                     depth -= 1
@@ -105,13 +107,13 @@ class _Json:
             yield _Member(b"")
 
     def values(self, data: bytes, member: _Member) -> list[Span] | None:
-        """Gives the values of a map of strings; None where it is none."""
-        at = member.begin + 1
-        found: list[Span] = []
-        while pair := self._pair.match(data, at, member.end):
-            found.append(pair.span("value"))
-            at = pair.end()
-        return found if data[at : member.end].strip() == b"}" else None
+        """Return the value spans of a string map, or None if the entry is not a string map."""
+        offset = member.begin + 1
+        spans: list[Span] = []
+        while pair := self._pair.match(data, offset, member.end):
+            spans.append(pair.span("value"))
+            offset = pair.end()
+        return spans if data[offset : member.end].strip() == b"}" else None
 
 
 @lru_cache(8)
@@ -127,29 +129,29 @@ def _json_patterns(quote: bytes) -> tuple[re.Pattern[bytes], ...]:
 
 
 def _yaml_members(data: bytes, at: int) -> Iterator[_Member]:
-    """Gives the members of a map from the one on, whose line begins here."""
+    """Yield a mapping's entries, starting with the line at `offset`."""
     first = _LINE.match(data, at)
     if first is None:
         return
     width = len(first["indent"])
-    open_: re.Match[bytes] | None = first
+    current: re.Match[bytes] | None = first
     while (end := data.find(b"\n", at)) >= 0:
         at = end + 1
         line = _LINE.match(data, at)
         blank = data[at : at + width + 1].strip(b" ") in (b"", b"\n", b"\r")
         if blank or data.startswith(b"#", at):
             continue
-        left = re.match(rb" *", data[at : at + width + 1])
-        assert left is not None and open_ is not None
-        if len(left[0]) > width:
+        indent = re.match(rb" *", data[at : at + width + 1])
+        assert indent is not None and current is not None
+        if len(indent[0]) > width:
             continue
-        yield _yaml_member(open_, at)
-        if len(left[0]) < width or line is None or len(line["indent"]) != width:
+        yield _yaml_member(current, at)
+        if len(indent[0]) < width or line is None or len(line["indent"]) != width:
             return
-        open_ = line
+        current = line
     yield _Member(b"")
-    if open_ is not None:
-        yield _yaml_member(open_, len(data))
+    if current is not None:
+        yield _yaml_member(current, len(data))
 
 
 def _yaml_member(line: re.Match[bytes], end: int) -> _Member:
@@ -160,20 +162,20 @@ def _yaml_member(line: re.Match[bytes], end: int) -> _Member:
 
 
 def _yaml_values(data: bytes, member: _Member) -> list[Span]:
-    """Gives the values of a map of strings, those of several lines line by line."""
-    found: list[Span] = []
+    """Return the value spans of a string map, with one span per line for multi-line values."""
+    spans: list[Span] = []
     width = None
-    at = member.begin
-    while at < member.end:
-        end = data.find(b"\n", at, member.end)
+    offset = member.begin
+    while offset < member.end:
+        end = data.find(b"\n", offset, member.end)
         end = member.end if end < 0 else end
-        line = _LINE.match(data, at, end)
+        line = _LINE.match(data, offset, end)
         if line and width is None:
             width = len(line["indent"])
         if line and len(line["indent"]) == width:
             if line["value"] and not BLOCK.match(line["value"]):
-                found.append(line.span("value"))
-        elif data[at:end].strip():
-            found.append((at, end))
-        at = end + 1
-    return found
+                spans.append(line.span("value"))
+        elif data[offset:end].strip():
+            spans.append((offset, end))
+        offset = end + 1
+    return spans

@@ -1,4 +1,4 @@
-"""Mask everything in a text that has the form of a secret."""
+"""Mask the secrets in a string."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ def mask_text(text: str) -> str:
     'postgres://app:********@db/shop'
     """
     data = text.encode(errors="replace")
-    hidden = bytearray(data)
-    for at, form in places(data.lower()):
-        for first, last in form.spans(data, at, False):
-            hidden[first:last] = bytes(last - first)
-    return re.sub("\0+", MASK, hidden.decode(errors="replace"))
+    masked = bytearray(data)
+    for offset, pattern in places(data.lower()):
+        for first, last in pattern.spans(data, offset, False):
+            masked[first:last] = bytes(last - first)
+    return re.sub("\0+", MASK, masked.decode(errors="replace"))

@@ -1,4 +1,7 @@
-"""The one door for files: whatever a command reads comes through here, within limits that a person can raise."""
+"""Read and parse untrusted files (text, JSON, YAML, XML, CSV, archives) within configurable resource limits.
+
+All commands read their input through this package. Start with `files` and `limits`.
+"""
 
 from __future__ import annotations
 

@@ -35,23 +35,23 @@ def amount(text: str, decimal: str = ".") -> tuple[float, str]:
 
     Examples
     --------
-    >>> amount("1.234,5 GB"), amount("$12/month"), amount("1,234", ",")
+    >>> parse_amount("1.234,5 GB"), parse_amount("$12/month"), parse_amount("1,234", ",")
     ((1234.5, 'GB'), (12.0, '$/month'), (1.234, ''))
     """
-    found = _AMOUNT.fullmatch(text.strip().lstrip("'").replace("\u2212", "-")[:200])
-    if not found:
+    match = _AMOUNT.fullmatch(text.strip().lstrip("'").replace("\u2212", "-")[:200])
+    if not match:
         raise ValueError(f"{text[:60]!r} is not a number")
-    digits = re.sub(r"[\s'\u2019_]", "", found[2])
+    digits = re.sub(r"[\s'\u2019_]", "", match[2])
     mark = _mark(digits) or decimal
     if not mark and not digits.lstrip("+-").isdigit():
         raise ValueError(f"{text!r} is ambiguous; remove the thousands separator or add a trailing zero")
-    whole, _, fraction = digits.partition(mark or ".")
-    group = "." if mark == "," else ","
-    if _GROUPED[group].fullmatch(whole):
-        whole = whole.replace(group, "")
+    integer_part, _, fraction = digits.partition(mark or ".")
+    thousands_mark = "." if mark == "," else ","
+    if _GROUPED[thousands_mark].fullmatch(integer_part):
+        integer_part = integer_part.replace(thousands_mark, "")
     with suppress(ValueError):
-        if math.isfinite(value := float(f"{whole}.{fraction}{found[3] or ''}")):
-            return value, (found[1] or "") + (found[4] or "")
+        if math.isfinite(value := float(f"{integer_part}.{fraction}{match[3] or ''}")):
+            return value, (match[1] or "") + (match[4] or "")
     raise ValueError(f"{text[:60]!r} is not a number")
 
 
@@ -71,9 +71,9 @@ def size_unit(unit: str) -> float | None:
 def decimal_mark(cells: Iterable[str]) -> str:
     """Return the decimal mark of the first number that shows it, or an empty string."""
     for cell in cells:
-        found = _AMOUNT.fullmatch(cell[:200]) if "," in cell or "." in cell else None
-        if found and (mark := _mark(found[2])):
-            with suppress(ValueError):  # addresses, versions and dates are no evidence
+        match = _AMOUNT.fullmatch(cell[:200]) if "," in cell or "." in cell else None
+        if match and (mark := _mark(match[2])):
+            with suppress(ValueError):  # Ignore addresses, versions and dates.
                 amount(cell, mark)
                 return mark
     return ""
@@ -91,10 +91,10 @@ def _mark(digits: str) -> str:
 def day_first(cells: Iterable[str]) -> bool | None:
     """Return whether a column's dates put the day before the month, or None if no date shows it."""
     for cell in cells:
-        if found := _NUMERIC_DATE.match(cell):
-            if int(found[1]) > 12 or int(found[3]) > 12:
-                return int(found[1]) > 12
-            if found[2] == ".":
+        if match := _NUMERIC_DATE.match(cell):
+            if int(match[1]) > 12 or int(match[3]) > 12:
+                return int(match[1]) > 12
+            if match[2] == ".":
                 return True
     return None
 
@@ -104,7 +104,7 @@ def timestamp(text: str, dayfirst: bool | None = None) -> datetime:
 
     Examples
     --------
-    >>> {str(timestamp(text).date()) for text in ("2026-03-25", "25.03.2026", "Mar 25, 2026", "1774396800000")}
+    >>> {str(parse_date_cell(text).date()) for text in ("2026-03-25", "25.03.2026", "Mar 25, 2026", "1774396800000")}
     {'2026-03-25'}
     """
     dayfirst = day_first([text]) if dayfirst is None else dayfirst
@@ -112,8 +112,8 @@ def timestamp(text: str, dayfirst: bool | None = None) -> datetime:
     if numeric and dayfirst is None and int(numeric[1]) != int(numeric[3]):
         raise ValueError(f"the order of day and month in {text!r} is ambiguous; use YYYY-MM-DD")
     try:
-        found = _timestamp(text[:80], bool(numeric and dayfirst))
-        return found.astimezone(UTC) if found.tzinfo else found.replace(tzinfo=UTC)
+        parsed = _timestamp(text[:80], bool(numeric and dayfirst))
+        return parsed.astimezone(UTC) if parsed.tzinfo else parsed.replace(tzinfo=UTC)
     except (ValueError, OverflowError, OSError):
         raise ValueError(f"{text[:60]!r} is not a date; use YYYY-MM-DD") from None
 

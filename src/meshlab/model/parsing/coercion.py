@@ -1,4 +1,4 @@
-"""Values of a JSON document in the shape that is meant; what has another shape counts as not there."""
+"""Typed access to untrusted JSON values. A value of the wrong type is treated as absent."""
 
 from __future__ import annotations
 
@@ -7,27 +7,27 @@ from typing import Any
 
 
 def mapping(value: Any) -> dict[str, Any]:
-    """Gives an object; an empty one where the value is none."""
+    """Return the value if it is a dict, otherwise an empty dict."""
     return value if isinstance(value, dict) else {}
 
 
 def mappings(value: Any) -> list[dict[str, Any]]:
-    """Gives the objects of a list."""
-    return [one for one in value if isinstance(one, dict)] if isinstance(value, list) else []
+    """Return the dicts in a list, ignoring other items."""
+    return [item for item in value if isinstance(item, dict)] if isinstance(value, list) else []
 
 
 def texts(value: Any) -> list[str]:
-    """Gives the words of a list."""
-    return [one for one in value if isinstance(one, str)] if isinstance(value, list) else []
+    """Return the strings in a list, ignoring other items."""
+    return [item for item in value if isinstance(item, str)] if isinstance(value, list) else []
 
 
 def text(value: Any) -> str:
-    """Gives a word; nothing where the value is none."""
+    """Return the value if it is a string, otherwise an empty string."""
     return value if isinstance(value, str) else ""
 
 
 def number(value: Any) -> float:
-    """Gives a number, also one that is written as a word; 0 where there is none."""
+    """Convert a number or a string of digits to float. Return 0 for anything else."""
     if isinstance(value, str) and re.fullmatch(r"\d{1,15}", value):
         return float(value)
     finite = isinstance(value, (int, float)) and not isinstance(value, bool) and abs(value) < 1e30

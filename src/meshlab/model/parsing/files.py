@@ -1,4 +1,4 @@
-"""Bytes and text of a file that a person named: a regular one, no larger than the limits, UTF-8."""
+"""Read user-supplied files and standard input within size and time limits."""
 
 from __future__ import annotations
 
@@ -28,32 +28,32 @@ _KINDS = {
 
 
 def read_text(path: str | Path, limits: Limits = TEXT, hint: str = "") -> str:
-    """Gives the text of a file.
+    """Read and decode a text file.
 
     Parameters
     ----------
     path
-        A regular file; ``-`` is standard input, and what the shell gives for ``<(…)`` is read as well.
+        A regular file, ``-`` for standard input, or a shell process substitution (``<(…)``).
     hint
-        What to do where the file cannot be had, in place of the general word.
+        Advice that replaces the default hint if the file cannot be opened.
 
     Raises
     ------
     InputError
-        It is not there, is no regular file, is beyond the limits or is not UTF-8 (names the line).
+        The file is missing, is not a regular file, exceeds the limits or cannot be decoded.
     """
     return text_of(read_bytes(path, limits, hint), str(path))
 
 
 def read_bytes(path: str | Path, limits: Limits = TEXT, hint: str = "") -> bytes:
-    """Gives the bytes of a file; see `read_text`."""
+    """Read a binary file; see `read_text`."""
     return b"".join(file_parts(path, limits.raised(), hint))
 
 
 def file_parts(path: str | Path, limits: Limits, hint: str = "") -> Iterator[bytes]:
-    """Gives the bytes of a file part by part, so that a large one takes no memory; see `read_text`.
+    """Yield a file in chunks, using constant memory; see `read_text`.
 
-    The limits hold as they are given: whoever asks for them says whether a person's own are in them (`raised`).
+    `limits` is used as is. Call `Limits.with_env_overrides` first to apply the user's overrides.
     """
     name = str(path)
     try:
@@ -66,14 +66,14 @@ def file_parts(path: str | Path, limits: Limits, hint: str = "") -> Iterator[byt
     except IsADirectoryError:
         raise InputError.single(name, "is a folder, not a file", hint or "specify a file inside it") from None
     except (OSError, ValueError) as error:  # ValueError: a name with a NUL in it
-        why = getattr(error, "strerror", None) or str(error)
-        raise InputError.single(name, f"cannot be read: {why.lower()}", hint or "check the path") from None
+        reason = getattr(error, "strerror", None) or str(error)
+        raise InputError.single(name, f"cannot be read: {reason.lower()}", hint or "check the path") from None
 
 
 def text_of(data: bytes, file: str) -> str:
-    """Gives bytes as text; what is not UTF-8 is named with its line.
+    """Decode UTF-8, or raise `InputError` with the position of the first invalid byte.
 
-    What begins with a mark of UTF-16 is that: so PowerShell's ``>`` writes.
+    UTF-16 with a byte-order mark is also accepted, because PowerShell's ``>`` writes it.
     """
     if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         with suppress(UnicodeDecodeError):
@@ -90,13 +90,13 @@ def text_of(data: bytes, file: str) -> str:
 
 
 def file_lines(path: str | Path, limits: Limits = TEXT, hint: str = "") -> Iterator[tuple[int, str]]:
-    """Gives the lines of a text file with their numbers; a byte that is not UTF-8 is shown as such (logs have them)."""
+    """Return (line number, text) pairs. Invalid UTF-8, which is common in logs, becomes U+FFFD."""
     text = read_bytes(path, limits, hint).decode("utf-8", errors="replace")
     return enumerate(text.split("\n"), 1)
 
 
 def near_file(path: Path) -> str:
-    """Gives a file of nearly that name, or says that even the folder is not there."""
+    """Return a hint for a missing file, such as a similar file name or the missing folder."""
     if re.match(r"[A-Za-z][\w+.-]+:/", str(path)):
         return "expected a local path, not a URL; download the file first"
     try:
@@ -105,22 +105,22 @@ def near_file(path: Path) -> str:
         names = [entry.name for entry, _ in zip(os.scandir(path.parent), range(2_000), strict=False)]
     except (OSError, ValueError):
         return "check the path"
-    near = get_close_matches(path.name[:255], names, n=1)
-    return f"did you mean {path.parent / near[0]}?" if near else "check the path"
+    matches = get_close_matches(path.name[:255], names, n=1)
+    return f"did you mean {path.parent / matches[0]}?" if matches else "check the path"
 
 
 def _file(path: Path, name: str, limits: Limits) -> Iterator[bytes]:
-    own = name.startswith(_OWN_STREAMS)
-    _refuse_what_is_no_file(path.stat().st_mode, name, own)
+    is_process_stream = name.startswith(_OWN_STREAMS)
+    _refuse_what_is_no_file(path.stat().st_mode, name, is_process_stream)
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
-    found = os.fstat(descriptor)
-    if stat.S_ISFIFO(found.st_mode) and own:
+    file_stat = os.fstat(descriptor)
+    if stat.S_ISFIFO(file_stat.st_mode) and is_process_stream:
         yield from _stream(descriptor, name, limits)
         return
     try:
-        _refuse_what_is_no_file(found.st_mode, name, own)
-        if found.st_size > limits.size:
-            raise _too_large(name, limits, f"is {told(found.st_size)}")
+        _refuse_what_is_no_file(file_stat.st_mode, name, is_process_stream)
+        if file_stat.st_size > limits.size:
+            raise _too_large(name, limits, f"is {told(file_stat.st_size)}")
         yield from _all(descriptor, name, limits)
     finally:
         os.close(descriptor)
@@ -131,38 +131,38 @@ def _refuse_what_is_no_file(mode: int, name: str, own: bool) -> None:
         return
     if stat.S_ISDIR(mode):
         raise IsADirectoryError
-    what = _KINDS.get(stat.S_IFMT(mode), "a special file")
-    raise InputError.single(name, f"is {what}, not a file", "specify a regular file")
+    file_type = _KINDS.get(stat.S_IFMT(mode), "a special file")
+    raise InputError.single(name, f"is {file_type}, not a file", "specify a regular file")
 
 
 def _all(descriptor: int, name: str, limits: Limits) -> Iterator[bytes]:
-    """All that a file holds: some (of /proc) are longer than they say."""
-    count = 0
-    while part := os.read(descriptor, _CHUNK):
-        count += len(part)
-        if count > limits.size:
+    """Yield chunks while enforcing the size limit. Files in /proc can be longer than their reported size."""
+    total_bytes = 0
+    while chunk := os.read(descriptor, _CHUNK):
+        total_bytes += len(chunk)
+        if total_bytes > limits.size:
             raise _too_large(name, limits, f"is larger than {told(limits.size)}")
-        yield part
+        yield chunk
 
 
 def _stream(descriptor: int, name: str, limits: Limits) -> Iterator[bytes]:
-    """All that comes through a pipe until its other end closes it; only the waiting for it counts as time."""
-    count = 0
-    waited = 0.0
+    """Yield chunks until the writer closes the pipe. Only waiting counts towards the time limit."""
+    total_bytes = 0
+    waited_s = 0.0
     try:
         while True:
-            begun = time.monotonic()
-            ready, _, _ = select.select([descriptor], [], [], max(0.0, limits.time - waited))
-            waited += time.monotonic() - begun
+            wait_start = time.monotonic()
+            ready, _, _ = select.select([descriptor], [], [], max(0.0, limits.time - waited_s))
+            waited_s += time.monotonic() - wait_start
             if not ready:
                 raise beyond(name, f"reading timed out after {limits.time:g} s", "time")
-            part = os.read(descriptor, _CHUNK)
-            if not part:
+            chunk = os.read(descriptor, _CHUNK)
+            if not chunk:
                 return
-            count += len(part)
-            if count > limits.size:
+            total_bytes += len(chunk)
+            if total_bytes > limits.size:
                 raise _too_large(name, limits, f"is larger than {told(limits.size)}")
-            yield part
+            yield chunk
     finally:
         os.close(descriptor)
 

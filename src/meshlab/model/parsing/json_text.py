@@ -1,4 +1,4 @@
-"""JSON within limits: no depth that ends the interpreter, no key twice, no number that is none."""
+"""Parse JSON, rejecting excessive nesting, duplicate keys and non-finite numbers."""
 
 from __future__ import annotations
 
@@ -22,28 +22,28 @@ _STRANGE = re.compile(
 
 
 def read_json(path: str | Path, hint: str = "") -> Any:
-    """Gives the document of a JSON file; see `parse_json`."""
+    """Read and parse a JSON file; see `parse_json`."""
     return parse_json(read_text(path, JSON, hint), str(path), hint)
 
 
 def parse_json(text: str, file: str, hint: str = "") -> Any:
-    """Gives the document written in a text.
+    """Parse one JSON document.
 
     Raises
     ------
     InputError
-        It is not JSON, says a key twice, holds a number that is not finite, or is beyond the limits; names the line.
+        The text is invalid, has a duplicate key or a non-finite number, or exceeds the limits.
     """
     return _parsed(text, file, hint, JSON.raised(), unique=True)
 
 
 def parse_json_documents(text: str, file: str, hint: str = "") -> list[Any]:
-    """Gives the documents that stand after each other in a text, each with its braces at the left edge.
+    """Parse one JSON document, or several consecutive objects whose outer braces are not indented.
 
-    So kubectl prints several lists, with other lines between them. A text that is one document gives that.
+    kubectl prints multiple lists in this form, with other lines between them.
     """
-    pieces = list(_PIECE.finditer(text))
-    if len(pieces) < 2 or text[: pieces[0].start()].strip():
+    matches = list(_PIECE.finditer(text))
+    if len(matches) < 2 or text[: matches[0].start()].strip():
         return [parse_json(text, file, hint)]
     try:
         return [parse_json(text, file, hint)]
@@ -51,23 +51,23 @@ def parse_json_documents(text: str, file: str, hint: str = "") -> list[Any]:
         limits = JSON.raised()
         return [
             _parsed(
-                piece[0], file, hint, limits, unique=True, first_line=text.count("\n", 0, piece.start()) + 1
+                match[0], file, hint, limits, unique=True, first_line=text.count("\n", 0, match.start()) + 1
             )
-            for piece in pieces
+            for match in matches
         ]
 
 
 def json_lines(
     path: str | Path, hint: str = "", *, torn: bool = False, others: bool = False
 ) -> Iterator[tuple[int, dict[str, Any]]]:
-    """Gives the objects of a file that has one on each line, with the lines' numbers.
+    """Yield the line number and object of each line in a JSON Lines file.
 
     Parameters
     ----------
-    torn
-        Leave out a last line that has no end: the writer died inside it.
-    others
-        Leave out lines that begin with no brace: a log has them between its objects.
+    allow_truncated
+        Skip an incomplete last line, as left by a writer that crashed.
+    skip_non_json
+        Skip lines that do not start with a brace, such as plain text in a JSON log.
     """
     limits = JSON.raised()
     last: tuple[int, str] | None = None
@@ -97,28 +97,28 @@ def _row(
 
 
 def _parsed(text: str, file: str, hint: str, limits: Limits, *, unique: bool, first_line: int = 1) -> Any:
-    opened = text.count("[") + text.count("{")
-    if opened + text.count(",") > limits.values:
+    container_count = text.count("[") + text.count("{")
+    if container_count + text.count(",") > limits.values:
         raise beyond(file, f"contains more than {limits.values} values", "values", first_line)
     try:
         data = json.loads(text, parse_constant=_no_number, object_pairs_hook=_unique if unique else None)
     except RecursionError:
         raise _too_deep(text, file, limits, first_line) from None
     except json.JSONDecodeError as error:
-        # A process that reads deeper files than usual recurses further, and may meet the text's end first.
-        if opened > limits.depth and _nests(text, limits.depth):
+        # With a raised recursion limit, the parser can reach the end of the text before RecursionError.
+        if container_count > limits.depth and _nests(text, limits.depth):
             raise _too_deep(text, file, limits, first_line) from None
         message = f"not JSON: {error.msg[:1].lower()}{error.msg[1:]}"
-        place = Problem(file, error.lineno - 1 + first_line, error.colno, message, hint)
-        raise InputError([place]) from None
+        problem = Problem(file, error.lineno - 1 + first_line, error.colno, message, hint)
+        raise InputError([problem]) from None
     except _Twice as error:
         key = json.dumps(error.key)
-        at = text.rfind(key)
-        line = (text.count("\n", 0, at) if at >= 0 else 0) + first_line
+        offset = text.rfind(key)
+        line = (text.count("\n", 0, offset) if offset >= 0 else 0) + first_line
         raise InputError.single(file, f"duplicate key {key[:60]}", "keep one of them", line) from None
     except ValueError:
         raise _strange(text, file, hint, first_line) from None
-    if opened > limits.depth or "e" in text or "E" in text:
+    if container_count > limits.depth or "e" in text or "E" in text:
         _look_through(data, text, file, hint, limits, first_line)
     return data
 
@@ -130,11 +130,14 @@ class _Twice(ValueError):
 
 
 def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    found = dict(pairs)
-    if len(found) < len(pairs):
+    result = dict(pairs)
+    if len(result) < len(pairs):
         seen: set[str] = set()
-        raise _Twice(next(key for key, _ in pairs if key in seen or seen.add(key)))  # type: ignore[func-returns-value]
-    return found
+        for key, _ in pairs:
+            if key in seen:
+                raise _Twice(key)
+            seen.add(key)
+    return result
 
 
 def _no_number(text: str) -> Any:
@@ -142,7 +145,7 @@ def _no_number(text: str) -> Any:
 
 
 def _look_through(data: Any, text: str, file: str, hint: str, limits: Limits, first_line: int) -> None:
-    """Refuses what nests too deep, and numbers too large to be finite (1e999)."""
+    """Reject excessive nesting, and numbers that overflow to infinity (1e999)."""
     level = [data]
     for _ in range(limits.depth + 1):
         if any(isinstance(value, float) and not math.isfinite(value) for value in level):
@@ -160,10 +163,10 @@ def _look_through(data: Any, text: str, file: str, hint: str, limits: Limits, fi
 
 
 def _nests(text: str, depth: int) -> bool:
-    """Whether lists and objects are open to more than this depth anywhere."""
+    """Return whether arrays and objects are nested more than `depth` levels deep."""
     return any(
-        now > depth
-        for now in accumulate(1 if t[0] in "[{" else -(t[0] in "]}") for t in _TOKEN.finditer(text))
+        current_depth > depth
+        for current_depth in accumulate(1 if t[0] in "[{" else -(t[0] in "]}") for t in _TOKEN.finditer(text))
     )
 
 
@@ -180,7 +183,7 @@ def _too_deep(text: str, file: str, limits: Limits, first_line: int) -> InputErr
 
 
 def _strange(text: str, file: str, hint: str, first_line: int) -> InputError:
-    found = next((m for m in _STRANGE.finditer(text) if m["strange"]), None)
-    line = first_line + (text.count("\n", 0, found.start()) if found else 0)
-    number = found["strange"][:40] if found else "a value"
+    match = next((m for m in _STRANGE.finditer(text) if m["strange"]), None)
+    line = first_line + (text.count("\n", 0, match.start()) if match else 0)
+    number = match["strange"][:40] if match else "a value"
     return InputError.single(file, f"not JSON: {number} is not a finite number", hint, line)

@@ -1,4 +1,4 @@
-"""How much of a file is read: its size, how deep it nests, how many values it holds, how long it may take."""
+"""Resource limits for parsing a file: size, nesting depth, number of values and time."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from meshlab.model.errors import InputError
 from meshlab.model.units import UnitError, duration, parse, size
 
 VARIABLE = "MESHLAB_LIMITS"
-"""The environment variable that raises limits; ``meshlab --limits`` sets it, so that a runner has them too."""
+"""The variable that overrides the limits. ``meshlab --limits`` sets it so that runner processes inherit them."""
 
 DEEPEST = 1_000
 _EXAMPLE = "for example size=200MB,depth=300,values=5000000,time=5min"
@@ -20,18 +20,18 @@ _EXAMPLE = "for example size=200MB,depth=300,values=5000000,time=5min"
 
 @dataclass(frozen=True)
 class Limits:
-    """What a reader takes before it refuses a file.
+    """The thresholds above which a parser rejects a file.
 
     Parameters
     ----------
     size
-        Bytes of the file.
+        File size in bytes.
     depth
-        Lists and maps (elements, in XML) within each other.
+        Nesting depth of lists, mappings or XML elements.
     values
-        Values of the document; an alias counts as all that it stands for.
+        Number of values after expanding aliases.
     time
-        Seconds of processor time to take it apart; of waiting, where a pipe is read.
+        Seconds of CPU time for parsing, or of waiting when reading a pipe.
     """
 
     size: float = 64 * 2.0**20
@@ -40,24 +40,24 @@ class Limits:
     time: float = 20.0
 
     def raised(self) -> Limits:
-        """Gives the limits with those that the environment sets.
+        """Return a copy with the overrides in ``MESHLAB_LIMITS`` applied.
 
         Raises
         ------
         InputError
-            The variable says nothing that is understood.
+            The variable's value is invalid.
         """
         text = os.environ.get(VARIABLE, "")
         if not text:
             return self
-        found = self.with_text(text)
-        if found.depth > self.depth:  # readers go down a level with a few calls
-            sys.setrecursionlimit(max(sys.getrecursionlimit(), 1_000 + 20 * found.depth))
-        return found
+        limits = self.with_text(text)
+        if limits.depth > self.depth:  # Parsers use several stack frames per level.
+            sys.setrecursionlimit(max(sys.getrecursionlimit(), 1_000 + 20 * limits.depth))
+        return limits
 
     def with_text(self, text: str) -> Limits:
-        """Gives the limits with those of a text: ``size=200MB,depth=300``."""
-        given: dict[str, float | int] = {}
+        """Return a copy with overrides such as ``size=200MB,depth=300`` applied."""
+        overrides: dict[str, float | int] = {}
         for part in filter(None, (part.strip() for part in text.split(","))):
             name, _, value = (word.strip() for word in part.partition("="))
             if name not in _READ:
@@ -66,18 +66,18 @@ class Limits:
                     "--limits", f"invalid limit {part!r}; expected one of {known}", _EXAMPLE
                 )
             try:
-                given[name] = _READ[name](value)
+                overrides[name] = _READ[name](value)
             except ValueError as error:
                 raise InputError.single("--limits", f"{name}: {error}", _EXAMPLE) from None
-        return replace(self, **given)  # type: ignore[arg-type]
+        return replace(self, **overrides)  # type: ignore[arg-type]
 
     def clock(self, file: str) -> Clock:
-        """Starts the time that a file may take."""
+        """Start measuring the CPU time spent on a file."""
         return Clock(file, self.time)
 
 
 class Clock:
-    """Counts processor time from when it is made; `check` ends the reading when it is used up."""
+    """Measures the thread's CPU time. `check` raises `InputError` once the limit is exceeded."""
 
     def __init__(self, file: str, seconds: float) -> None:
         self._file = file
@@ -90,12 +90,12 @@ class Clock:
 
 
 def beyond(file: str, message: str, limit: str, line: int = 0) -> InputError:
-    """Gives the error of a file that is beyond a limit: what, where, and how the limit is raised."""
+    """Build the error for an exceeded limit, with a hint on how to raise it."""
     return InputError.single(file, message, f"to raise the limit: meshlab --limits {_RAISED[limit]} …", line)
 
 
 def told(count: float) -> str:
-    """Gives a size as a message says it."""
+    """Format a byte count for a limit error."""
     return size(count)
 
 
@@ -136,4 +136,4 @@ TEXT = Limits()
 JSON = Limits(values=5_000_000)
 XML = Limits()
 YAML = Limits(size=8 * 2.0**20, values=250_000)
-"""YAML is read more slowly, and remembers the line of every value."""
+"""Lower than the others, because the YAML parser is slower and stores the position of every value."""

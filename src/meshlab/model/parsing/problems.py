@@ -10,11 +10,17 @@ _QUOTED = re.compile(r"'.*'|\".*\"")
 
 
 def without_values(error: InputError, before: int) -> InputError:
-    """Return the error without the text that it quotes, and with `before` added to its line numbers.
+    """Return the error without its quoted text, and with `line_offset` added to its line numbers.
 
     A parser can quote a secret: to YAML, a password that begins with ``*`` is an undefined alias.
     """
     return InputError(
-        Problem(one.file, one.line + before, one.column, _QUOTED.sub("…", one.message), one.hint)
-        for one in error.problems
+        Problem(
+            problem.file,
+            problem.line + before,
+            problem.column,
+            _QUOTED.sub("…", problem.message),
+            problem.hint,
+        )
+        for problem in error.problems
     )

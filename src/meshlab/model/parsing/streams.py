@@ -1,4 +1,4 @@
-"""Bytes that come once: looked at before they are taken, and had up to where they are damaged."""
+"""Forward-only byte streams that support lookahead and keep the readable part of corrupt input."""
 
 from __future__ import annotations
 
@@ -10,13 +10,14 @@ CUT = "it is truncated"
 
 
 class Damaged(Exception):
-    """What comes next cannot be had; the message says why. What came before it is sound."""
+    """The rest of a stream is unreadable. The bytes read so far are valid."""
 
 
 class Stream:
-    """Bytes that come once.
+    """A buffered, forward-only stream over an iterable of chunks.
 
-    It ends where its parts end or are damaged; `damage` says what is wrong then, and `came` how many bytes came.
+    If the source raises `CorruptStreamError`, the stream ends and `damage` holds the message. `bytes_read`
+    counts the bytes received from the source.
     """
 
     def __init__(self, parts: Iterable[bytes]) -> None:
@@ -27,49 +28,49 @@ class Stream:
         self.came = 0
 
     def peek(self, size: int) -> bytes:
-        """Gives the next bytes, which stay; fewer where it ends."""
+        """Return up to `size` bytes without consuming them."""
         if len(self._held) - self._at < size:
-            parts = [self._held[self._at :]]
-            count = len(parts[0])
-            while count < size and (part := self._next()):
-                parts.append(part)
-                count += len(part)
-            self._held = b"".join(parts)
+            chunks = [self._held[self._at :]]
+            count = len(chunks[0])
+            while count < size and (chunk := self._next()):
+                chunks.append(chunk)
+                count += len(chunk)
+            self._held = b"".join(chunks)
             self._at = 0
         return self._held[self._at : self._at + size]
 
     def take(self, size: int) -> bytes:
-        """Gives the next bytes and leaves them behind; fewer where it ends."""
+        """Consume and return up to `size` bytes."""
         data = self.peek(size)
         self._at += len(data)
         return data
 
     def parts(self, size: int | None = None) -> Iterator[bytes]:
-        """Gives what is left, or so many bytes of it, in parts as they come."""
-        left = size
-        while left is None or left > 0:
+        """Yield the rest of the stream in chunks, or at most `size` bytes of it."""
+        remaining = size
+        while remaining is None or remaining > 0:
             if self._at == len(self._held):
                 self._held = self._next()
                 self._at = 0
                 if not self._held:
                     return
-            end = len(self._held) if left is None else min(self._at + left, len(self._held))
-            part = self._held[self._at : end]
+            end = len(self._held) if remaining is None else min(self._at + remaining, len(self._held))
+            chunk = self._held[self._at : end]
             self._at = end
-            left = None if left is None else left - len(part)
-            yield part
+            remaining = None if remaining is None else remaining - len(chunk)
+            yield chunk
 
     def exactly(self, size: int) -> Iterator[bytes]:
-        """Gives so many bytes in parts, and says where there are fewer."""
-        begun = 0
-        for part in self.parts(size):
-            begun += len(part)
-            yield part
-        if begun < size:
+        """Yield `size` bytes in chunks. Raise `CorruptStreamError` if the stream ends early."""
+        received = 0
+        for chunk in self.parts(size):
+            received += len(chunk)
+            yield chunk
+        if received < size:
             raise Damaged(self.damage or CUT)
 
     def back(self, data: bytes) -> None:
-        """Puts bytes back that were taken too many."""
+        """Return unused bytes to the front of the stream."""
         if data:
             self._held = data + self._held[self._at :]
             self._at = 0
@@ -78,12 +79,12 @@ class Stream:
         if self.damage:
             return b""
         try:
-            part = next(filter(None, self._parts), b"")
+            chunk = next(filter(None, self._parts), b"")
         except Damaged as damage:
             self.damage = str(damage)
             return b""
-        self.came += len(part)
-        return part
+        self.came += len(chunk)
+        return chunk
 
 
 def matching_lines(expression: Any, data: bytes) -> Iterator[tuple[int, int]]:

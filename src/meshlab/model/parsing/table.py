@@ -1,4 +1,4 @@
-"""The CSV reader: tables as spreadsheets save them and as people type them, with the line of every row."""
+"""Parse CSV tables from spreadsheets or text editors, keeping the line number of every row."""
 
 from __future__ import annotations
 
@@ -57,9 +57,9 @@ class CsvTable:
 
     @cached_property
     def decimal(self) -> str:
-        """The decimal mark for `cells.number`; empty if the table does not determine it."""
-        found = decimal_mark(cell for row in self.rows for cell in row.cells.values())
-        return found or ("" if self.separator == ";" else ".")
+        """The decimal mark for `cells.parse_number_cell`; empty if the table does not determine it."""
+        mark = decimal_mark(cell for row in self.rows for cell in row.cells.values())
+        return mark or ("" if self.separator == ";" else ".")
 
     def problem(self, row: TableRow, message: str, hint: str = "") -> Problem:
         """Return a problem located at a row."""
@@ -111,9 +111,9 @@ def parse_table(
     """
     text = text.lstrip("\ufeff").translate(_FULL_WIDTH)
     separators = _SEPARATORS
-    if stated := re.match(r'"?sep=([^\r\n"\w ])"?(?=[\r\n])', text, re.IGNORECASE):
-        text = text[stated.end() :]
-        separators = stated[1]
+    if sep_directive := re.match(r'"?sep=([^\r\n"\w ])"?(?=[\r\n])', text, re.IGNORECASE):
+        text = text[sep_directive.end() :]
+        separators = sep_directive[1]
     aliases = _aliases({**dict.fromkeys(required, ()), **(columns or {})})
     separator, line = _find_header(text, file, separators, aliases)
     records = (record for record in _records(text, file, separator) if record[0] >= line)
@@ -197,10 +197,10 @@ def _letters(name: str) -> str:
 
 
 def _column(header: str, aliases: Mapping[str, str]) -> tuple[str, str]:
-    found = _UNIT.fullmatch(header) if len(header) < 1_000 else None
-    if found and not re.fullmatch(r"[\w%$€£/ .-]+", found[2]):
-        found = None
-    name, unit = (found[1], found[2].strip()) if found else (header, "")
+    match = _UNIT.fullmatch(header) if len(header) < 1_000 else None
+    if match and not re.fullmatch(r"[\w%$€£/ .-]+", match[2]):
+        match = None
+    name, unit = (match[1], match[2].strip()) if match else (header, "")
     return aliases.get(_letters(name), normalised(name)), unit
 
 

@@ -1,4 +1,4 @@
-"""XML within limits: elements with the line they begin on; no entities of its own, nothing fetched."""
+"""Parse XML within limits, keeping line numbers. Entity declarations are rejected and nothing is fetched."""
 
 from __future__ import annotations
 
@@ -21,17 +21,17 @@ class Element:
 
 
 def parse_xml(data: bytes, file: str, limits: Limits | None = None) -> Element:
-    """Gives a document's root element; within `XML`, as it may have been raised, where no limits are given.
+    """Return a document's root element. `limits` defaults to `XML_LIMITS` with the user's overrides.
 
     Raises
     ------
     InputError
-        It is not XML, defines entities, is in an encoding that is not read, or is beyond the limits; names the line.
+        The XML is invalid, declares entities, has an unsupported encoding or exceeds the limits.
     """
     limits = limits or XML.raised()
-    clock = limits.clock(file)
+    timer = limits.clock(file)
     root = Element("", {}, 0, file)
-    open_ = [root]
+    stack = [root]
     count = 0
     parser = expat.ParserCreate()
 
@@ -39,33 +39,33 @@ def parse_xml(data: bytes, file: str, limits: Limits | None = None) -> Element:
         nonlocal count
         count += 1
         line = parser.CurrentLineNumber
-        if len(open_) > limits.depth:
+        if len(stack) > limits.depth:
             raise beyond(file, f"nests deeper than {limits.depth} elements", "depth", line)
         if count > limits.values:
             raise beyond(file, f"contains more than {limits.values} elements", "values", line)
         if count % 256 == 0:
-            clock.check(line)
+            timer.check(line)
         element = Element(tag, attributes, line, file)
-        open_[-1].children.append(element)
-        open_.append(element)
+        stack[-1].children.append(element)
+        stack.append(element)
 
-    def entity(name: str, *_: object) -> None:
+    def reject_entity(name: str, *_: object) -> None:
         line = parser.CurrentLineNumber
         raise InputError.single(
             file, f"XML entity {name[:40]!r} is not allowed", "replace it with its text", line
         )
 
     def end(_: str) -> None:
-        open_.pop()
+        stack.pop()
 
     parser.StartElementHandler = start
     parser.EndElementHandler = end
-    parser.EntityDeclHandler = entity
+    parser.EntityDeclHandler = reject_entity
     try:
         parser.Parse(data, True)
     except expat.ExpatError as error:
         message = expat.errors.messages[error.code]
         raise InputError.single(file, f"not XML: {message}", "fix the syntax", error.lineno) from None
-    except (LookupError, ValueError) as error:  # an encoding that Python does not know, or is no single byte
+    except (LookupError, ValueError) as error:  # An unknown or multi-byte encoding.
         raise InputError.single(file, f"unsupported encoding: {error}", "save the file as UTF-8", 1) from None
     return root.children[0]

@@ -1,4 +1,4 @@
-"""YAML within limits, each value with the line it stands on: maps, lists and plain values, nothing that runs."""
+"""Parse YAML within limits, keeping source positions. Only mappings, lists and scalars are constructed."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _PLAIN_TAGS = {"", "!", f"{_TAG}str", f"{_TAG}map", f"{_TAG}seq"}
 
 
 class Map(dict[str, Any]):
-    """A map of a document; `places` has the line and column (from 1) of each key."""
+    """A YAML mapping. `places` holds the 1-based line and column of each key."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -24,7 +24,7 @@ class Map(dict[str, Any]):
 
 
 class List(list[Any]):
-    """A list of a document; `places` has the line and column (from 1) of each item."""
+    """A YAML sequence. `places` holds the 1-based line and column of each item."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -32,7 +32,7 @@ class List(list[Any]):
 
 
 def plain(node: Any) -> Any:
-    """Gives a document without its places, every alias written out."""
+    """Copy a document to built-in dicts and lists, expanding aliases."""
     if isinstance(node, dict):
         return {key: plain(value) for key, value in node.items()}
     if isinstance(node, list):
@@ -41,29 +41,28 @@ def plain(node: Any) -> Any:
 
 
 def is_text(word: str) -> bool:
-    """Whether a word written without quotes is a text in YAML 1.2, and no number, truth or nothing."""
+    """Return whether YAML 1.2 reads an unquoted scalar as a string, rather than a number, boolean or null."""
     from ruamel.yaml.nodes import ScalarNode
 
     return str(_kinds_1_2()(ScalarNode, word, (True, False))) == f"{_TAG}str"
 
 
 def parse_yaml(text: str, file: str, limits: Limits = YAML, *, unique: bool = True) -> Any:
-    """Gives the document written in a text: `Map`, `List` and plain values; an aliased one is the same object.
+    """Parse one document to `YamlMap`, `YamlList` and scalars. An alias shares its anchor's object.
 
     Without `unique`, the last of two equal keys wins.
 
     Raises
     ------
     InputError
-        It is not YAML, a second document begins in it, a key stands twice in one map, an alias stands inside what
-        it refers to, or it is beyond the limits; names the line.
+        The text is invalid, exceeds the limits, or has a second document, a duplicate key or a recursive alias.
     """
-    found = _documents(text, file, 1, limits, unique)
-    return found[0] if found else None
+    documents = _documents(text, file, 1, limits, unique)
+    return documents[0] if documents else None
 
 
 def parse_yaml_documents(text: str, file: str) -> list[Any]:
-    """Gives each document of a text, as `parse_yaml` gives the only one; the limits hold for all together."""
+    """Parse a multi-document stream; see `parse_yaml`. The limits apply to the stream as a whole."""
     return _documents(text, file, None, YAML)
 
 
@@ -73,9 +72,11 @@ def _documents(text: str, file: str, most: int | None, limits: Limits, unique: b
     from ruamel.yaml.error import MarkedYAMLError, YAMLError
     from ruamel.yaml.reader import ReaderError
 
-    if quick := _quick_events(text):
-        with suppress(*quick.errors):  # then ruamel says what is wrong, or reads it
-            return list(_Composer(quick, _kinds_1_2(), file, limits.raised(), unique).documents(most))
+    if libyaml_events := _quick_events(text):
+        with suppress(*libyaml_events.errors):  # Fall back to ruamel, which parses it or reports the error.
+            return list(
+                _Composer(libyaml_events, _kinds_1_2(), file, limits.raised(), unique).documents(most)
+            )
     yaml = Ruamel(typ="safe", pure=True)
     try:
         events = _Events(yaml.parse(text), ruamel_events)
@@ -91,20 +92,20 @@ def _documents(text: str, file: str, most: int | None, limits: Limits, unique: b
         message = f"not YAML: the character U+{ord(text[error.position]):04X} is not allowed"
         raise InputError.single(file, message, "remove it", line) from None
     except (YAMLError, ValueError, OverflowError, AttributeError, AssertionError) as error:
-        # ruamel's scanner fails so over %-directives and escapes that say something impossible
+        # ruamel's scanner raises these for invalid %-directives and escape sequences.
         raise InputError.single(file, f"not YAML: {error}", "", 1) from None
 
 
 @cache
 def _kinds_1_2() -> Callable[..., Any]:
-    """Gives what tells of a plain text whether YAML 1.2 takes it for a number, a word or nothing."""
+    """Return a cached function that resolves the YAML 1.2 tag of an unquoted scalar."""
     from ruamel.yaml import YAML as Ruamel
 
     return lru_cache(10_000)(Ruamel(typ="safe", pure=True).resolver.resolve)
 
 
 class _Events(NamedTuple):
-    """What a parser finds in a text, the module with the classes of these events, and what it raises."""
+    """A parser's event stream, the module that defines its event classes, and its exception types."""
 
     found: Iterator[Any]
     kinds: Any
@@ -112,10 +113,10 @@ class _Events(NamedTuple):
 
 
 def _quick_events(text: str) -> _Events | None:
-    """Gives the events of libyaml, thirty times as fast as ruamel's; None where it is not there, or reads otherwise.
+    """Return libyaml's events, or None if it is not installed or could read the text differently from ruamel.
 
-    It knows YAML 1.1 only, where three more characters end a line and a text may say that it is of 1.1, and takes tabs
-    that ruamel refuses.
+    libyaml is 30 times faster, but implements only YAML 1.1. It has three more line-break characters, differs
+    on version directives, and accepts tabs that ruamel rejects.
     """
     try:
         import yaml
@@ -131,7 +132,7 @@ _READ_OTHERWISE = re.compile("[\t\x85\u2028\u2029\ufeff]|^%", re.MULTILINE)
 
 
 class _Composer:
-    """Makes a document of the parser's events."""
+    """Builds documents from parser events while enforcing the limits."""
 
     def __init__(
         self, events: _Events, resolve: Callable[..., Any], file: str, limits: Limits, unique: bool = True
@@ -146,11 +147,11 @@ class _Composer:
         self.anchors: dict[str, Any] = {}
         self.open: set[int] = set()
         self.shapes: dict[int, tuple[int, int]] = {}
-        """Of each list and map: how many values it stands for, and how deep it is."""
+        """The expanded value count and the height of each container, by object id."""
         self.count = 0
 
     def documents(self, most: int | None) -> Iterator[Any]:
-        """Each document of the text; more than `most` are refused."""
+        """Yield each document. Raise `InputError` if there are more than `max_documents`."""
         count = 0
         for event in self.events:
             if isinstance(event, self.kinds.DocumentStartEvent):
@@ -162,7 +163,7 @@ class _Composer:
                 yield self._value(next(self.events), 1)[0]
 
     def _value(self, event: Any, depth: int) -> tuple[Any, int, int]:
-        """A value, how many values it stands for, and how deep it is."""
+        """Return a value, its expanded value count and its nesting height."""
         line = event.start_mark.line + 1
         if isinstance(event, self.kinds.AliasEvent):
             return self._alias(event, depth)
@@ -178,23 +179,25 @@ class _Composer:
         if depth > self.limits.depth:
             message = f"nests deeper than {self.limits.depth} lists and maps"
             raise beyond(self.file, message, "depth", line)
-        holder: Map | List = Map() if isinstance(event, self.kinds.MappingStartEvent) else List()
+        container: Map | List = Map() if isinstance(event, self.kinds.MappingStartEvent) else List()
         if event.anchor is not None:
-            self.anchors[event.anchor] = holder
-        self.open.add(id(holder))
-        count, height = self._map(holder, depth) if isinstance(holder, Map) else self._list(holder, depth)
-        self.open.discard(id(holder))
-        self.shapes[id(holder)] = (count + 1, height + 1)
-        return holder, count + 1, height + 1
+            self.anchors[event.anchor] = container
+        self.open.add(id(container))
+        count, height = (
+            self._map(container, depth) if isinstance(container, Map) else self._list(container, depth)
+        )
+        self.open.discard(id(container))
+        self.shapes[id(container)] = (count + 1, height + 1)
+        return container, count + 1, height + 1
 
     def _list(self, holder: List, depth: int) -> tuple[int, int]:
         count = height = 0
         while not isinstance(event := next(self.events), self.kinds.SequenceEndEvent):
             holder.places[len(holder)] = _place(event)
-            value, values, below = self._value(event, depth + 1)
+            value, values, child_height = self._value(event, depth + 1)
             holder.append(value)
             count = count + values
-            height = max(height, below)
+            height = max(height, child_height)
         return count, height
 
     def _map(self, holder: Map, depth: int) -> tuple[int, int]:
@@ -204,15 +207,15 @@ class _Composer:
             key = self._key(event)
             merging = key == "<<" and not event.style
             if self.unique and not merging and key in holder:
-                told = f'duplicate key "{key[:60]}"'
-                raise self._wrong(event, told, "keep one of them")
-            value, values, below = self._value(next(self.events), depth + 1)
+                message = f'duplicate key "{key[:60]}"'
+                raise self._wrong(event, message, "keep one of them")
+            value, values, child_height = self._value(next(self.events), depth + 1)
             if merging:
                 merged.append((event, value))
             else:
                 holder[key], holder.places[key] = value, _place(event)
             count = count + values
-            height = max(height, below)
+            height = max(height, child_height)
         for event, value in merged:
             self._merge(holder, event, value)
         return count, height
@@ -231,7 +234,7 @@ class _Composer:
         return str(event.value)
 
     def _merge(self, holder: Map, event: Any, value: Any) -> None:
-        """Takes over what a map merged with ``<<`` has and this one has not, with the places it was written at."""
+        """Apply a ``<<`` merge: copy the keys that `container` lacks, with their source positions."""
         for source in value if isinstance(value, List) else [value]:
             if not isinstance(source, Map):
                 raise self._wrong(event, "not YAML: `<<` needs a map or a list of maps")
@@ -280,7 +283,7 @@ def _place(event: Any) -> tuple[int, int]:
 
 
 def _scalar(text: str, kind: str) -> Any:
-    """A plain value; what only looks like a number (``0x``, a date) stays the text it is."""
+    """Convert a scalar to its resolved type. Dates and malformed numbers (``0x``) remain strings."""
     try:
         match kind:
             case "null":

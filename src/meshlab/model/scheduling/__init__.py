@@ -1,4 +1,4 @@
-"""Pod placement by the rules of kube-scheduler, and the N+1 analysis built on it."""
+"""Pod placement by the rules of kube-scheduler, and the N+1 analysis built on it. Start with `placement`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""A topology compiled to arrays: everything about scheduling that does not depend on where pods run."""
+"""A topology compiled to arrays: everything about scheduling that does not depend on where pods run.
+
+Throughout this package, `w`, `n` and `r` are the indices of a workload, a node and a resource.
+"""
 
 from __future__ import annotations
 
@@ -260,9 +263,13 @@ class Compiled:
         )
         if (term.selector, namespaces) not in self._matches:
             narrowed = [
-                [other for value in one.values for other in self._by_label.get((one.key, value), ())]
-                for one in parse_selector(term.selector)
-                if one.operator == "In"
+                [
+                    other
+                    for value in requirement.values
+                    for other in self._by_label.get((requirement.key, value), ())
+                ]
+                for requirement in parse_selector(term.selector)
+                if requirement.operator == "In"
             ]
             self._matches[term.selector, namespaces] = frozenset(
                 other

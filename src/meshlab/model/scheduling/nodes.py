@@ -17,8 +17,8 @@ _EVICTION_STORAGE_SHARE = 0.1
 
 def reserved(machine: Machine, resource: str) -> float:
     """Return the ``cores`` or bytes of ``memory`` that are not allocatable."""
-    given = machine.reserved_cores if resource == "cores" else machine.reserved_memory
-    return RESERVED[machine.role][resource] if given is None else given
+    override = machine.reserved_cores if resource == "cores" else machine.reserved_memory
+    return RESERVED[machine.role][resource] if override is None else override
 
 
 def system_pods(topology: Topology) -> dict[str, dict[str, float]]:
@@ -27,32 +27,34 @@ def system_pods(topology: Topology) -> dict[str, dict[str, float]]:
     A machine with stated reservations describes a real node, whose DaemonSets are expected among the workloads.
     """
     static = (w for w in topology.applications if w.controller == "static")
-    listed = {machine for w in static if "apiserver" in w.name + w.image for machine in w.machines}
+    has_apiserver_workload = {
+        machine for w in static if "apiserver" in w.name + w.image for machine in w.machines
+    }
     flannel = topology.versions.cni == "flannel" and not any(
         "flannel" in w.name for w in topology.applications
     )
-    found = {}
+    requests = {}
     for machine in topology.machines:
         parts = (
             [NETWORK_PODS]
             if flannel and machine.reserved_cores is None and machine.reserved_memory is None
             else []
         )
-        if machine.role == "control-plane" and machine.name not in listed:
+        if machine.role == "control-plane" and machine.name not in has_apiserver_workload:
             parts.append(STATIC_PODS)
-        found[machine.name] = {key: float(sum(part[key] for part in parts)) for key in STATIC_PODS}
-    return found
+        requests[machine.name] = {key: float(sum(part[key] for part in parts)) for key in STATIC_PODS}
+    return requests
 
 
 def allocatable(machine: Machine) -> dict[str, float]:
-    """Return what pods can request on a machine, in cores and bytes. An unknown or assumed size is infinite.
+    """Return a machine's allocatable resources, in cores and bytes. An unknown or assumed size is infinite.
 
     Examples
     --------
     >>> allocatable(Machine(name="a", role="worker", site="lab", cores=4))
     {'cores': 3.95, 'memory': inf, 'ephemeral-storage': inf, 'pods': 110.0}
     """
-    found = {
+    amounts = {
         key: max(0.0, size - reserved(machine, key)) if size and stated(machine, key) else math.inf
         for key, size in (("cores", machine.cores), ("memory", machine.memory))
     }
@@ -60,8 +62,8 @@ def allocatable(machine: Machine) -> dict[str, float]:
     storage = math.inf
     if disks and disks[0].size and stated(machine, "disks"):
         storage = max(0.0, disks[0].size * (1 - _EVICTION_STORAGE_SHARE) - _SYSTEM_STORAGE)
-    found |= {"ephemeral-storage": machine.ephemeral_storage or storage, "pods": float(machine.max_pods)}
-    return found | dict(machine.extended_resources)
+    amounts |= {"ephemeral-storage": machine.ephemeral_storage or storage, "pods": float(machine.max_pods)}
+    return amounts | dict(machine.extended_resources)
 
 
 def node_labels(machine: Machine, topology: Topology) -> dict[str, str]:

@@ -86,7 +86,7 @@ class Placement:
 
     def __repr__(self) -> str:
         running = sum(map(len, self._state.pods))
-        pending = sum(one.pods for one in self.pending)
+        pending = sum(group.pods for group in self.pending)
         return f"<Placement: {running} pods running, {pending} Pending>"
 
     def scheduler(self) -> Scheduler:
@@ -132,21 +132,23 @@ class Placement:
                     causes[key] = tuple(state.causes(pod).items())
                 counts[pod[0], causes[key]] += 1
         return self._earlier + tuple(
-            Pending(self._cluster.workloads[w].name, pods, _reason(why, len(state.open)), why)
-            for (w, why), pods in counts.items()
+            Pending(
+                self._cluster.workloads[w].name, pods, _reason(cause_counts, len(state.open)), cause_counts
+            )
+            for (w, cause_counts), pods in counts.items()
         )
 
     @cached_property
     def unknown(self) -> tuple[str, ...]:
         """The unknown or assumed inputs that this placement relies on, such as ``memory of worker-1``."""
         cluster = self._cluster
-        found = []
+        unknown_sizes = []
         for r, resource in enumerate(cluster.resources):
             if cluster.any_unsized[r]:
                 used = self._state.used > cluster.system
                 nodes = np.flatnonzero(cluster.unsized[r] & used[r]).tolist()
-                found += [f"{resource} of {cluster.names[n]}" for n in nodes]
-        return (*found, *self.assumptions)
+                unknown_sizes += [f"{resource} of {cluster.names[n]}" for n in nodes]
+        return (*unknown_sizes, *self.assumptions)
 
     @property
     def assumptions(self) -> tuple[str, ...]:
@@ -198,7 +200,7 @@ class Placement:
     def violations(self) -> list[tuple[str, tuple[str, ...], str]]:
         """Return (workload, machines, cause) for running pods that break a selector, taint or exclusion rule."""
         state = self._state.copy()
-        found: dict[tuple[str, str], dict[str, None]] = {}
+        machines_by_violation: dict[tuple[str, str], dict[str, None]] = {}
         for node, pods in enumerate(self._state.pods):
             for pod in pods:
                 template = self._cluster.templates[pod[0]]
@@ -209,9 +211,14 @@ class Placement:
                 state.remove(pod)
                 for cause, passed in state.filters(pod):
                     if cause in ("taint", "node-selector", "host-port", "anti-affinity") and not passed[node]:
-                        found.setdefault((template.workload.name, cause), {})[self._name(node)] = None
+                        machines_by_violation.setdefault((template.workload.name, cause), {})[
+                            self._name(node)
+                        ] = None
                 state.bind(pod, node)
-        return [(workload, tuple(machines), cause) for (workload, cause), machines in found.items()]
+        return [
+            (workload, tuple(machines), cause)
+            for (workload, cause), machines in machines_by_violation.items()
+        ]
 
     def after_loss(self, machines: Iterable[str], drain: bool = False) -> Placement:
         """Return the placement once the pods of these machines have been deleted and rescheduled.
@@ -295,8 +302,8 @@ def place(topology: Topology, scale: Scale = 1.0, *, reschedule: bool = False) -
     if id(topology) not in _PLACED:
         _PLACED[id(topology)] = _place(Compiled(topology), False)
         weakref.finalize(topology, _PLACED.pop, id(topology), None)
-    stated = _PLACED[id(topology)]
-    return _place(Compiled(topology), True) if reschedule and stated.overcommitted else stated
+    cached = _PLACED[id(topology)]
+    return _place(Compiled(topology), True) if reschedule and cached.overcommitted else cached
 
 
 def place_on_ready_nodes(topology: Topology, scale: Scale = 1.0, *, reschedule: bool = False) -> Placement:
@@ -318,9 +325,8 @@ def _place(cluster: Compiled, reschedule: bool, closed: Iterable[str] = ()) -> P
             if home != UNBOUND and (not reschedule or not state.open[home] or state.has_room(w, home)):
                 state.bind(pod, home)
         if template.workload.controller == "daemonset":
-            for node in sorted(
-                set(np.flatnonzero(template.selected & template.tolerated & state.open).tolist()) - set(homes)
-            ):
+            eligible = np.flatnonzero(template.selected & template.tolerated & state.open).tolist()
+            for node in sorted(set(eligible) - set(homes)):
                 pod = state.add(w, node)
                 if reschedule and state.feasible(pod)[node]:
                     state.bind(pod, node)

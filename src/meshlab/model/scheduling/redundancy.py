@@ -61,13 +61,17 @@ class Loss:
         """Whether etcd keeps its quorum and every pod that can move runs again; None if that is unknown."""
         if not self.all_nodes_known:
             return None
-        return False if self.pending or not self.quorum else None if self.unknown or self.may_rebind else True
+        if self.pending or not self.quorum:
+            return False
+        return None if self.unknown or self.may_rebind else True
 
     @property
     def has_capacity(self) -> bool | None:
         """Like `survives`, but ignoring quorum and the surplus replicas that placement rules alone keep Pending."""
-        short = any(one.insufficient or one.workload in self.below_minimum for one in self.pending)
-        return False if short and self.all_nodes_known else None if self.unknown else True
+        short = any(pods.insufficient or pods.workload in self.below_minimum for pods in self.pending)
+        if short and self.all_nodes_known:
+            return False
+        return None if self.unknown else True
 
     @property
     def reason(self) -> str:
@@ -88,7 +92,7 @@ class Loss:
         """Return the row as JSON data."""
         data = {key: list(value) if isinstance(value, tuple) else value for key, value in vars(self).items()}
         for key in ("pending", "pinned"):
-            data[key] = [vars(one) | {"causes": dict(one.causes)} for one in data[key]]
+            data[key] = [vars(pods) | {"causes": dict(pods.causes)} for pods in data[key]]
         return data | {"survives": self.survives, "has_capacity": self.has_capacity, "reason": self.reason}
 
 
@@ -118,7 +122,7 @@ def losses(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Scale = 
             dependents[need].append(name)
     workloads = {workload.name for workload in topology.all_workloads}
     unknown_hosts = tuple(f"host of {m.name}" for m in topology.machines if not stated(m, "host"))
-    already_down = _too_few_pods(topology, before, {one.workload for one in before.pending})
+    already_down = _too_few_pods(topology, before, {pods.workload for pods in before.pending})
     all_nodes_known = not scope_of(topology).reasons(NODES)
     for (domain, name), machines in members.items():
         failed = {*machines, *topology.not_ready}
@@ -133,8 +137,8 @@ def losses(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Scale = 
             name,
             tuple(machines),
             moved=sum(bool(move.target) for move in after.moves),
-            pending=tuple(one for one in after.pending if not one.pinned),
-            pinned=tuple(one for one in after.pending if one.pinned),
+            pending=tuple(pods for pods in after.pending if not pods.pinned),
+            pinned=tuple(pods for pods in after.pending if pods.pinned),
             unavailable=tuple(sorted(down & workloads)),
             below_minimum=tuple(sorted(too_few & workloads)),
             quorum=not etcd,
@@ -146,21 +150,21 @@ def losses(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Scale = 
 
 def _too_few_pods(topology: Topology, placement: Placement, names: set[str]) -> set[str]:
     """Return the workloads among `names` that cannot serve, and their Raft groups."""
-    found = set()
+    affected = set()
     for workload in map(topology.workload, names):
         if placement.running(workload.name) < topology.pods_needed(workload):
-            found |= {workload.name, workload.group} - {""}
-    return found
+            affected |= {workload.name, workload.group} - {""}
+    return affected
 
 
 def _with_dependents(names: set[str], dependents: dict[str, list[str]]) -> set[str]:
-    found = set(names)
+    affected = set(names)
     queue = list(names)
     while queue:
-        new = set(dependents.get(queue.pop(), ())) - found
-        found |= new
+        new = set(dependents.get(queue.pop(), ())) - affected
+        affected |= new
         queue += new
-    return found
+    return affected
 
 
 def n_plus_one(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Scale = 1.0) -> tuple[Loss, ...]:

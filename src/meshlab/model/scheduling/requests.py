@@ -45,13 +45,13 @@ def _requests(container: Mapping[str, Any]) -> dict[str, float]:
 
 
 def _amounts(given: Mapping[str, Any] | None) -> dict[str, float]:
-    found = {}
+    amounts = {}
     for name, text in (given or {}).items():
         amount = 0.0 if text is None else quantity(text)
         if amount is None or amount < 0:
             raise ValueError(f"invalid quantity {str(text)[:80]!r} for {name}")
-        found[name] = amount
-    return found
+        amounts[name] = amount
+    return amounts
 
 
 def _add(a: dict[str, float], b: dict[str, float]) -> dict[str, float]:

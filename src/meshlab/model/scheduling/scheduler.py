@@ -153,14 +153,14 @@ class Scheduler:
 
     def causes(self, pod: Pod) -> dict[str, int]:
         """Count the nodes that each filter is the first to reject. A node can lack several resources."""
-        left = np.ones_like(self.open)
-        found = dict[str, int]()
+        remaining = np.ones_like(self.open)
+        rejections = dict[str, int]()
         for cause, passed in self.filters(pod):
-            if rejected := int(np.count_nonzero(left & ~passed)):
-                found[cause] = found.get(cause, 0) + rejected
+            if rejected := int(np.count_nonzero(remaining & ~passed)):
+                rejections[cause] = rejections.get(cause, 0) + rejected
             if not cause.startswith("insufficient-"):
-                left &= passed
-        return found
+                remaining &= passed
+        return rejections
 
     def schedule(self, pod: Pod) -> int:
         """Bind a pod to its best feasible node and return that node, or `UNBOUND`."""
@@ -174,6 +174,7 @@ class Scheduler:
         return node
 
     def _cost(self, template: Template) -> Array:
+        """Return each node's cost for a pod; lower is better."""
         cluster = self.cluster
         # LeastAllocated and BalancedAllocation add up to the larger of the CPU and memory shares.
         cost: Array = np.maximum(

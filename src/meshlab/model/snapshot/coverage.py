@@ -9,7 +9,7 @@ from meshlab.model.snapshot.kinds import system_of
 
 
 class Outcome(StrEnum):
-    """How a read ended."""
+    """The result of a read."""
 
     READ = "read"
     NOT_SERVED = "not-served"

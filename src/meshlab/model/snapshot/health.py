@@ -45,7 +45,7 @@ def health_of(kind: str, data: Object) -> Health:
 def condition_of(data: Object, name: str) -> Object:
     """Return the condition of this type; empty if the object has none."""
     conditions = mappings(dig(data, "status", "conditions"))
-    return next((one for one in conditions if one.get("type") == name), {})
+    return next((condition for condition in conditions if condition.get("type") == name), {})
 
 
 def unix_time(value: Any) -> float | None:
@@ -104,10 +104,10 @@ def _pod_health(data: Object) -> Health:
     if phase in ("Succeeded", "Failed"):
         return _explained_by(ready, "finished", text(status.get("reason")) or phase)
     containers = mappings(status.get("containerStatuses"))
-    if phase == "Running" and not ready and not any("ready" in one for one in containers):
+    if phase == "Running" and not ready and not any("ready" in container for container in containers):
         return Health("unknown", "Running, readiness not reported")
     # On an unreachable node the container statuses are stale, but the Ready condition is not.
-    containers_ready = all(one.get("ready", True) is True for one in containers)
+    containers_ready = all(container.get("ready", True) is True for container in containers)
     if phase == "Running" and containers_ready and _status_of(ready) in ("True", ""):
         return _explained_by(ready, "up", phase)
     health = _explained_by(ready or condition_of(data, "PodScheduled"), "down", _pod_failure(status))

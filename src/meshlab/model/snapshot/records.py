@@ -93,7 +93,7 @@ class Record:
         """The keys of the owners, with the controller first."""
         references = mappings(self.get("metadata", "ownerReferences"))
         references.sort(key=lambda reference: not reference.get("controller"))
-        named = ((text(one.get("kind")), text(one.get("name"))) for one in references)
+        named = ((text(reference.get("kind")), text(reference.get("name"))) for reference in references)
         return [(kind, namespace_of(kind, self.namespace), name) for kind, name in named]
 
     @property

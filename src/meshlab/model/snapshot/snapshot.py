@@ -104,15 +104,24 @@ class Snapshot:
 
     @cached_property
     def _superseded_health(self) -> dict[Key, Health]:
-        return {one.key: one.health for one in reversed(self.superseded) if one.health.state != "unknown"}
+        return {
+            record.key: record.health
+            for record in reversed(self.superseded)
+            if record.health.state != "unknown"
+        }
 
     def events(self, record: Record) -> list[Record]:
         """Return the Events of an object, without those of an earlier object of the same name."""
         uid = record.get("metadata", "uid")
         # The kubelet uses a Node's name, and a static pod's configuration hash, in place of the UID.
-        own = (None, uid, record.name, record.get("metadata", "annotations", "kubernetes.io/config.mirror"))
+        accepted_uids = (
+            None,
+            uid,
+            record.name,
+            record.get("metadata", "annotations", "kubernetes.io/config.mirror"),
+        )
         events = self._events.get(record.key, [])
-        return [event for event in events if not uid or _subject(event).get("uid") in own]
+        return [event for event in events if not uid or _subject(event).get("uid") in accepted_uids]
 
     @cached_property
     def _events(self) -> dict[Key, list[Record]]:

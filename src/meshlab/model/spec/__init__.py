@@ -1,4 +1,4 @@
-"""The spec format: one YAML file says what there is, with units in its values and sources for its numbers."""
+"""Load, validate and write the YAML spec that describes a cluster. Start with `schema`, then `load`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""From a validated spec to a Topology."""
+"""Convert a validated spec to a `Topology`."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from meshlab.model.constraints import DisruptionBudget, PodAffinity, TopologySpr
 from meshlab.model.spec import schema as s
 from meshlab.model.topology import Topology
 
-# hashicorp/raft in Vault and OpenBao: base values 1 s, 1 s, 0.5 s times performance_multiplier 5
-# (parameters.csv C.vault, read in the servers' sources); etcd: 100 ms and 1 s (A.etcd).
+# Default (heartbeat, election, lease) in seconds. Vault and OpenBao multiply hashicorp/raft's 1 s, 1 s and 0.5
+# s by a performance_multiplier of 5. Sources: C.vault and A.etcd in parameters.csv.
 _ENGINE_TIMES = {"etcd": (0.1, 1.0, 0.0), "hashicorp": (5.0, 5.0, 2.5)}
 
 
 def topology(spec: s.Spec, origin: str = "") -> Topology:
-    """Gives the Topology that a spec describes; its references have been checked before."""
+    """Build the topology of a spec whose references have already been checked."""
     return Topology(
         name=spec.name,
         components=tuple(_components(spec)),
@@ -32,9 +32,11 @@ def topology(spec: s.Spec, origin: str = "") -> Topology:
 
 
 def _versions(spec: s.VersionsSpec) -> c.Versions:
-    """Gives the versions as the tags of Talos' and Kubernetes' images have them, with a ``v``."""
-    given = spec.model_dump()
-    return c.Versions(**given | {key: f"v{given[key].removeprefix('v')}" for key in ("talos", "kubernetes")})
+    """Return the versions with the ``v`` prefix that Talos and Kubernetes image tags use."""
+    values = spec.model_dump()
+    return c.Versions(
+        **values | {key: f"v{values[key].removeprefix('v')}" for key in ("talos", "kubernetes")}
+    )
 
 
 def _components(spec: s.Spec) -> Iterator[c.Component]:
@@ -94,12 +96,12 @@ def _workload(cls: type[c.Workload], part: s.ApplicationSpec, **override: Any) -
 
 
 def link_name(a: str, b: str) -> str:
-    """Gives a link's name where the spec has none: ``us-east-1--dc-1``."""
+    """Return the name of an unnamed link, such as ``us-east-1--dc-1``."""
     return f"{a}--{b}"
 
 
 def _make(cls: type[Any], part: s.Named, **override: Any) -> Any:
-    known = {f.name for f in fields(cls)}
-    given = {name: getattr(part, name) for name in type(part).model_fields if name in known}
-    given["reliability"] = part.reliability()
-    return cls(**{**given, **override})
+    field_names = {f.name for f in fields(cls)}
+    values = {name: getattr(part, name) for name in type(part).model_fields if name in field_names}
+    values["reliability"] = part.reliability()
+    return cls(**{**values, **override})

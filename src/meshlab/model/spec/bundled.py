@@ -43,18 +43,22 @@ def file_or_bundled(name_or_file: str | Path, bundled: dict[str, Path], kind: st
     InputError
         The file does not exist and a bundled example may have been meant. Other missing files are left to the reader.
     """
-    given = str(name_or_file)
+    name = str(name_or_file)
     path = Path(name_or_file)
     exists = os.path.lexists(path)
-    if given in bundled and (not exists or path.is_dir()):
-        return bundled[given]
-    if exists or given == STDIN:
+    if name in bundled and (not exists or path.is_dir()):
+        return bundled[name]
+    if exists or name == STDIN:
         return path
     if path.stem in bundled:
         hint = f"to use the bundled {kind}, pass its name: {path.stem}"
-        raise InputError.single(given, "no such file", hint)
-    if given == path.stem:
-        near = near_names(given, bundled)
-        hint = f"did you mean {near[0]!r}?" if near else f"{near_file(path)} (bundled: {', '.join(bundled)})"
-        raise InputError.single(given, f"no such file or bundled {kind}", hint)
+        raise InputError.single(name, "no such file", hint)
+    if name == path.stem:
+        suggestions = near_names(name, bundled)
+        hint = (
+            f"did you mean {suggestions[0]!r}?"
+            if suggestions
+            else f"{near_file(path)} (bundled: {', '.join(bundled)})"
+        )
+        raise InputError.single(name, f"no such file or bundled {kind}", hint)
     return path

@@ -1,4 +1,4 @@
-"""Whether a spec makes sense: one small function for each rule, each giving problems with their place."""
+"""Semantic validation of a spec. Each rule in `RULES` yields the violations that it finds."""
 
 from __future__ import annotations
 
@@ -20,24 +20,25 @@ _UNNAMED = re.compile(r"unnamed\.part\.\d+")
 
 
 def check(spec: Spec, place: Callable[[Path], tuple[int, int]], doubt: Doubt, file: str) -> list[Problem]:
-    """Gives every problem of a spec whose shape is right, or has been put right.
+    """Run every rule on a spec that matches the schema, possibly after error recovery.
 
-    `place` gives line and column of a path. What rests on a value in `doubt` is left out: it may not be so.
+    `locate` maps a path to its line and column. Violations that depend on `placeholders` are omitted, because
+    they may be spurious.
     """
     problems: dict[tuple[int, int, str], Problem] = {}
     for rule in RULES:
-        for found in rule(spec):
-            if doubt.under(found.path) or any(doubt.touches(path) for path in found.rests_on):
+        for violation in rule(spec):
+            if doubt.under(violation.path) or any(doubt.touches(path) for path in violation.rests_on):
                 continue
-            line, column = place(found.path)
-            message = _UNNAMED.sub("this component", found.message)
-            problem = Problem(file, line, column, message, found.hint)
+            line, column = place(violation.path)
+            message = _UNNAMED.sub("this component", violation.message)
+            problem = Problem(file, line, column, message, violation.hint)
             problems.setdefault((line, column, message), problem)
     return list(problems.values())
 
 
 def _parts(spec: Spec) -> Iterator[tuple[Path, Named, str]]:
-    """Every part that has a name: where it stands, the part, its kind."""
+    """Yield the path, model and kind of every component."""
     for i, site in enumerate(spec.sites):
         yield ("sites", i), site, "site"
         for j, zone in enumerate(site.zones):
@@ -68,7 +69,7 @@ def _parts(spec: Spec) -> Iterator[tuple[Path, Named, str]]:
 
 
 def _named(spec: Spec) -> Iterator[tuple[Path, str, str]]:
-    """Every named part: where its name stands, the name, its kind."""
+    """Yield the path of each component's name, the name and the component's kind."""
     for path, part, kind in _parts(spec):
         if isinstance(part, LinkSpec):
             yield path, part.name or link_name(*part.between), kind
@@ -92,7 +93,7 @@ _OPTIONAL = {
 
 
 def names_are_unique(spec: Spec) -> Iterator[Found]:
-    """A name means one component; scenarios and commands use it alone."""
+    """Names must be unique across kinds, because scenarios and commands refer to components by name alone."""
     seen: dict[str, str] = {}
     for path, name, kind in _named(spec):
         if name in seen:
@@ -106,7 +107,7 @@ def names_are_unique(spec: Spec) -> Iterator[Found]:
 
 
 def disks_are_told_apart(spec: Spec) -> Iterator[Found]:
-    """A machine's disks are called by their names."""
+    """Disk names must be unique within a machine."""
     for i, machine in enumerate(spec.machines):
         for j, disk in enumerate(machine.disks):
             if any(disk.name == before.name for before in machine.disks[:j]):
@@ -115,52 +116,60 @@ def disks_are_told_apart(spec: Spec) -> Iterator[Found]:
 
 
 def references_are_known(spec: Spec) -> Iterator[Found]:
-    """Every name that a part refers to is there, and is of a kind that fits."""
+    """Every reference must name an existing component of an allowed kind."""
     kinds: dict[str, list[str]] = {}
     for _, name, kind in _named(spec):
         kinds.setdefault(name, []).append(kind)
-    misnamed = {kind for found in kinds.values() if len(found) > 1 for kind in found}
-    named: dict[str, list[Path]] = {}
+    kinds_with_duplicates = {
+        kind for name_kinds in kinds.values() if len(name_kinds) > 1 for kind in name_kinds
+    }
+    name_paths: dict[str, list[Path]] = {}
     for named_path, _, kind in _named(spec):
-        named.setdefault(kind, []).append(named_path)
+        name_paths.setdefault(kind, []).append(named_path)
     sections: dict[str, list[Path]] = {kind: [(section,)] for kind, section in _OPTIONAL.items()}
-    where = sections | named
-    anywhere = tuple(path for paths in where.values() for path in paths)
+    paths_by_kind = sections | name_paths
+    all_paths = tuple(path for paths in paths_by_kind.values() for path in paths)
 
-    def look(path: Path, name: str | None, *fits: str) -> Iterator[Found]:
+    def check_reference(path: Path, name: str | None, *fits: str) -> Iterator[Found]:
         if not name:
             return
         if name not in kinds:
-            known = [n for n, found in kinds.items() if set(found) & set(fits)]
-            if misnamed & set(fits):
-                return  # a part has the name of another; this may be what it should have been called
-            near = near_names(name, known or list(kinds))
-            hint = f"did you mean {near[0]!r}?" if near else f"known: {', '.join(known[:20]) or 'none'}"
-            rests_on = tuple(p for kind in fits for p in where.get(kind, []))
-            yield Found(path, f"unknown {' or '.join(fits)} {name!r}", hint, rests_on)
+            known = [n for n, name_kinds in kinds.items() if set(name_kinds) & set(fits)]
+            if kinds_with_duplicates & set(fits):
+                return  # A duplicate name, reported separately, may be a typo for this one.
+            suggestions = near_names(name, known or list(kinds))
+            hint = (
+                f"did you mean {suggestions[0]!r}?"
+                if suggestions
+                else f"known: {', '.join(known[:20]) or 'none'}"
+            )
+            related_paths = tuple(p for kind in fits for p in paths_by_kind.get(kind, []))
+            yield Found(path, f"unknown {' or '.join(fits)} {name!r}", hint, related_paths)
         elif not set(kinds[name]) & set(fits):
             yield Found(path, f"{name!r} is a {kinds[name][0]}; expected a {' or '.join(fits)}", "")
 
     places = ("site", "zone", "machine")
     for i, machine in enumerate(spec.machines):
-        yield from look(("machines", i, "site"), machine.site, "site")
-        yield from look(("machines", i, "zone"), machine.zone, "zone")
-        yield from look(("machines", i, "host"), machine.host, "host")
+        yield from check_reference(("machines", i, "site"), machine.site, "site")
+        yield from check_reference(("machines", i, "zone"), machine.zone, "zone")
+        yield from check_reference(("machines", i, "host"), machine.host, "host")
     for i, link in enumerate(spec.links):
         for j, end in enumerate(link.between):
-            yield from look(("links", i, "between", j), end, *places)
+            yield from check_reference(("links", i, "between", j), end, *places)
     if spec.overlay:
-        yield from look(("overlay", "discovery"), spec.overlay.discovery, "discovery")
+        yield from check_reference(("overlay", "discovery"), spec.overlay.discovery, "discovery")
     if spec.discovery:
-        yield from look(("discovery", "within"), spec.discovery.within, "orchestrator")
+        yield from check_reference(("discovery", "within"), spec.discovery.within, "orchestrator")
     for i, group in enumerate(spec.raft_groups):
         for j, voter in enumerate(group.voters):
-            yield from look(("raft-groups", i, "voters", j), voter, "machine")
+            yield from check_reference(("raft-groups", i, "voters", j), voter, "machine")
     for i, service in enumerate(spec.services):
         for j, member in enumerate(service.members):
-            yield from look(("services", i, "members", j), member, "machine", "orchestrator", "overlay")
+            yield from check_reference(
+                ("services", i, "members", j), member, "machine", "orchestrator", "overlay"
+            )
         for j, need in enumerate(service.needs):
-            yield from look(
+            yield from check_reference(
                 ("services", i, "needs", j),
                 need,
                 "service",
@@ -172,67 +181,69 @@ def references_are_known(spec: Spec) -> Iterator[Found]:
             )
     for path, pods in workload_checks.entries(spec):
         for j, name in enumerate(pods.machines):
-            yield from look((*path, "machines", j), name, "machine")
+            yield from check_reference((*path, "machines", j), name, "machine")
         for j, name in enumerate(pods.needs):
-            yield from look((*path, "needs", j), name, "workload", "application", "service", "raft-group")
+            yield from check_reference(
+                (*path, "needs", j), name, "workload", "application", "service", "raft-group"
+            )
     for i, workload in enumerate(spec.workloads):
-        yield from look(("workloads", i, "group"), workload.group, "raft-group")
+        yield from check_reference(("workloads", i, "group"), workload.group, "raft-group")
     for i, balancer in enumerate(spec.load_balancers):
         for j, name in enumerate(balancer.targets):
-            yield from look(("load-balancers", i, "targets", j), name, "machine")
+            yield from check_reference(("load-balancers", i, "targets", j), name, "machine")
     for i, machine_group in enumerate(spec.groups):
         for j, name in enumerate(machine_group.machines):
-            yield from look(("groups", i, "machines", j), name, "machine")
+            yield from check_reference(("groups", i, "machines", j), name, "machine")
     for i, firewall in enumerate(spec.firewalls):
         for j, name in enumerate(firewall.machines):
-            yield from look(("firewalls", i, "machines", j), name, "machine")
-        lists = [(("rules", j, "sources"), rule.sources) for j, rule in enumerate(firewall.rules)]
-        lists += [
+            yield from check_reference(("firewalls", i, "machines", j), name, "machine")
+        peer_lists = [(("rules", j, "sources"), rule.sources) for j, rule in enumerate(firewall.rules)]
+        peer_lists += [
             (("egress", j, "destinations"), rule.destinations) for j, rule in enumerate(firewall.egress)
         ]
-        for place, peers in lists:
+        for place, peers in peer_lists:
             for k, peer in enumerate(peers):
                 if "/" not in peer:
-                    yield from look(("firewalls", i, *place, k), peer, "firewall", "site", "group")
+                    yield from check_reference(("firewalls", i, *place, k), peer, "firewall", "site", "group")
     for i, edge in enumerate(spec.drawn):
         for key, name in (("source", edge.source), ("target", edge.target)):
             if name not in kinds:
-                near = near_names(name, list(kinds))
+                suggestions = near_names(name, list(kinds))
                 yield Found(
                     ("drawn", i, key),
                     f"unknown component {name!r}",
-                    f"did you mean {near[0]!r}?" if near else "",
-                    anywhere,
+                    f"did you mean {suggestions[0]!r}?" if suggestions else "",
+                    all_paths,
                 )
 
 
 def machines_have_a_place(spec: Spec) -> Iterator[Found]:
-    """A machine is in a zone or, where a site has none, in the site."""
+    """A machine must be in a zone, or in a site that has no zones."""
     zone_site = {zone.name: site.name for site in spec.sites for zone in site.zones}
     zoned = {site.name for site in spec.sites if site.zones}
     for i, machine in enumerate(spec.machines):
         path: Path = ("machines", i)
-        given: tuple[Path, ...] = ((*path, "site"), (*path, "zone"))
+        related_paths: tuple[Path, ...] = ((*path, "site"), (*path, "zone"))
         if not machine.site and not machine.zone:
-            yield Found(path, f"{machine.name} has no location", "set `zone` or `site`", given)
+            yield Found(path, f"{machine.name} has no location", "set `zone` or `site`", related_paths)
         elif machine.zone and machine.site and zone_site.get(machine.zone, machine.site) != machine.site:
             yield Found(
                 (*path, "zone"),
                 f"zone {machine.zone} is not in site {machine.site}",
                 f"that zone is in site {zone_site[machine.zone]}",
-                given,
+                related_paths,
             )
         elif machine.site in zoned and not machine.zone:
             yield Found(
                 (*path, "site"),
                 f"site {machine.site} has zones, so {machine.name} must be in one of them",
                 "set `zone`",
-                given,
+                related_paths,
             )
 
 
 def addresses_fit(spec: Spec) -> Iterator[Found]:
-    """An address is used once and lies in the subnet of its place; cluster ranges do not overlap."""
+    """Addresses must be unique and inside their subnet. Site networks must not overlap the pod or service CIDR."""
     ranges = {site.name: site.network for site in spec.sites} | {
         zone.name: zone.subnet
         for site in spec.sites
@@ -314,14 +325,14 @@ def raft_members_are_apart(spec: Spec) -> Iterator[Found]:
 
 
 def raft_times_are_legal(spec: Spec) -> Iterator[Found]:
-    """etcd refuses an election time-out under five heartbeats or over 50 s (embed/config.go Validate)."""
+    """etcd rejects an election timeout under five heartbeats or over 50 s (embed/config.go Validate)."""
     for i, group in enumerate(spec.raft_groups):
         if group.engine != "etcd":
             continue
         heartbeat = 0.1 if group.heartbeat is None else group.heartbeat
         election = 1.0 if group.election is None else group.election
         path: Path = ("raft-groups", i, "election" if group.election is not None else "heartbeat")
-        given: tuple[Path, ...] = tuple(
+        related_paths: tuple[Path, ...] = tuple(
             ("raft-groups", i, key) for key in ("engine", "heartbeat", "election")
         )
         if heartbeat <= 0:
@@ -329,26 +340,26 @@ def raft_times_are_legal(spec: Spec) -> Iterator[Found]:
                 ("raft-groups", i, "heartbeat"),
                 "the heartbeat interval must be greater than zero",
                 "etcd's default is 100ms",
-                given,
+                related_paths,
             )
         elif election < 5 * heartbeat:
             yield Found(
                 path,
                 f"election timeout {election:g} s is less than five heartbeats of {heartbeat:g} s",
                 "etcd will not start; raise `election` or lower `heartbeat`",
-                given,
+                related_paths,
             )
         elif election > 50:
             yield Found(
                 path,
                 f"election timeout {election:g} s exceeds 50 s",
                 "etcd will not start; lower `election`",
-                given,
+                related_paths,
             )
 
 
 def replicas_have_machines(spec: Spec) -> Iterator[Found]:
-    """As many machines as replicas: where each one's local volume is."""
+    """A workload with a profile must list one machine per replica, which locates its local volume."""
     for i, workload in enumerate(spec.workloads):
         if workload.role and len(workload.machines) != workload.replicas:
             yield Found(
@@ -360,7 +371,7 @@ def replicas_have_machines(spec: Spec) -> Iterator[Found]:
 
 
 def needs_are_acyclic(spec: Spec) -> Iterator[Found]:
-    """What needs itself, by whatever way round, never starts."""
+    """Dependencies must be acyclic, because the services in a cycle could never start."""
     needs: dict[str, tuple[str, ...]] = {s.name: s.needs for s in spec.services}
     paths: dict[str, Path] = {s.name: ("services", i, "needs") for i, s in enumerate(spec.services)}
     for path, pods in workload_checks.entries(spec):
@@ -394,31 +405,35 @@ def _cycle(start: str, needs: dict[str, tuple[str, ...]]) -> list[str] | None:
 
 
 def places_are_linked(spec: Spec) -> Iterator[Found]:
-    """Two places with machines in them must be joined by a link, or nothing is known of the way between."""
+    """Every pair of sites or zones with machines needs a link that describes the network between them."""
     parent = {z.name: s.name for s in spec.sites for z in s.zones}
     known = {s.name for s in spec.sites} | set(parent) | {m.name for m in spec.machines}
-    joined = {frozenset(link.between) for link in spec.links}
+    linked_pairs = {frozenset(link.between) for link in spec.links}
     if not all(set(link.between) <= known for link in spec.links):
         return
     zoned = set(parent.values())
     places = (m.zone or m.site or "" for m in spec.machines)
     used = sorted({place for place in places if place in known and place not in zoned})
-    given: tuple[Path, ...] = tuple(("links", i, "between") for i in range(len(spec.links))) or (("links",),)
+    related_paths: tuple[Path, ...] = tuple(("links", i, "between") for i in range(len(spec.links))) or (
+        ("links",),
+    )
     for i, a in enumerate(used):
         for b in used[i + 1 :]:
-            ups = [frozenset((x, y)) for x in (a, parent.get(a, a)) for y in (b, parent.get(b, b))]
-            if not any(pair in joined for pair in ups):
+            candidate_pairs = [
+                frozenset((x, y)) for x in (a, parent.get(a, a)) for y in (b, parent.get(b, b))
+            ]
+            if not any(pair in linked_pairs for pair in candidate_pairs):
                 hint = f"add `- {{between: [{a}, {b}], latency: …}}`"
-                yield Found(("links",), f"no link connects {a} and {b}", hint, given)
+                yield Found(("links",), f"no link connects {a} and {b}", hint, related_paths)
 
 
 def failures_are_whole(spec: Spec) -> Iterator[Found]:
-    """A time to repair belongs to a rate of failures, and an interval holds the value it belongs to."""
+    """`repair` and `fails-between` require `fails`, which must lie within `fails-between`."""
     for path, part, _ in _parts(spec):
         name = part.name or "this link"
         if part.fails is None:
-            for key, given in (("repair", part.repair), ("fails-between", part.fails_between)):
-                if given is not None:
+            for key, value in (("repair", part.repair), ("fails-between", part.fails_between)):
+                if value is not None:
                     yield Found(
                         (*path, key),
                         f"{name} has `{key}` but no failure rate",

@@ -96,8 +96,8 @@ def _merged(items: list[Any], anchors: set[str]) -> list[tuple[str, Any]]:
             continue
         if best not in names:
             names[best] = _new_anchor(items[best], anchors)
-        own = {key: value for key, value in item.items() if key not in shared[best]}
-        reduced[index] = {"<<": _Alias(f"*{names[best]}"), **own}
+        overrides = {key: value for key, value in item.items() if key not in shared[best]}
+        reduced[index] = {"<<": _Alias(f"*{names[best]}"), **overrides}
     return [(names.get(index, ""), item) for index, item in enumerate(reduced)]
 
 

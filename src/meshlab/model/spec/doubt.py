@@ -1,4 +1,4 @@
-"""What of a spec has been put in place of something broken, so that the rest can still be judged."""
+"""Track the invalid spec values that error recovery replaced so that validation could continue."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from meshlab.model.spec.source_map import Path
 
 
 class Doubt:
-    """The paths whose values are not the user's: nothing that rests on one of them may be reported."""
+    """The paths that hold placeholders instead of user input. Errors that depend on them are suppressed."""
 
     def __init__(self, paths: Iterable[Path] = ()) -> None:
         self._paths = set(paths)
@@ -17,9 +17,9 @@ class Doubt:
         self._paths.add(path)
 
     def under(self, path: Path) -> bool:
-        """Whether the value at the path is one that was put there."""
+        """Return whether the path is a placeholder or lies inside one."""
         return any(path[: len(p)] == p for p in self._paths)
 
     def touches(self, path: Path) -> bool:
-        """Whether the value at the path was put there, or holds one that was."""
+        """Return whether the path is a placeholder, lies inside one or contains one."""
         return any(path[: len(p)] == p or p[: len(path)] == path for p in self._paths)

@@ -1,4 +1,4 @@
-"""What a rule finds wrong with a spec."""
+"""The result type of the spec validation rules."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from meshlab.model.spec.source_map import Path
 
 
 class Found(NamedTuple):
-    """One thing that makes no sense; `rests_on` are the other places that it was concluded from."""
+    """A rule violation at `path`. `related_paths` locate the other values that the rule relied on."""
 
     path: Path
     message: str

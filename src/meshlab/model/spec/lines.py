@@ -1,6 +1,6 @@
-"""A spec's plain data as lines of YAML, each gap as a comment at its field.
+"""Format a spec as block-style YAML, with a comment above each assumed value (see `Component.gaps`).
 
-Values are libyaml's to write; it has no comments, and a library that has takes 7 ms for each machine.
+libyaml formats the scalars but cannot write comments. A library that can takes 7 ms per machine.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ NOT_READY_HINT = (
 
 
 def lines(data: Mapping[str, Any], comments: Mapping[str, str]) -> Iterator[str]:
-    """Gives a map's lines; `comments` stand before the key that they are keyed by."""
+    """Yield the lines of a mapping. Each of `comments` precedes the key it is stored under."""
     for key, value in data.items():
         if key in comments:
             yield from comment(comments[key])
@@ -47,20 +47,20 @@ def _block(value: dict[str, Any] | list[Any]) -> Iterator[str]:
 
 
 def _gaps(part: Mapping[str, Any]) -> dict[str, str]:
-    """What to say at each field; a gap of the name, or of a field that is not written, stands at `gaps`."""
-    said: dict[str, list[str]] = {}
+    """Return comments by field. Gaps about the name or an omitted field are attached to the `gaps` key."""
+    comments: dict[str, list[str]] = {}
     if part.get("not-ready") is True:
-        said["not-ready"] = [NOT_READY_HINT]
+        comments["not-ready"] = [NOT_READY_HINT]
     gaps = part.get("gaps")
     for gap in gaps if isinstance(gaps, list | tuple) else ():
-        field, _, why = gap.partition(": ")
-        key, told = (field, why or "assumed") if field in part and field != "name" else ("gaps", gap)
-        said.setdefault(key, []).append(f"gap: {told}")
-    return {key: "\n".join(texts) for key, texts in said.items()}
+        field, _, reason = gap.partition(": ")
+        key, note = (field, reason or "assumed") if field in part and field != "name" else ("gaps", gap)
+        comments.setdefault(key, []).append(f"gap: {note}")
+    return {key: "\n".join(texts) for key, texts in comments.items()}
 
 
 def scalar(value: Any) -> str:
-    """Gives a value without parts, an empty map or list among them, in one line."""
+    """Format a scalar, an empty mapping or an empty list on one line."""
     return str(value) if isinstance(value, dict | list) else _one_line(value)
 
 
@@ -72,7 +72,7 @@ def _one_line(value: Any) -> str:
 
 
 def _printable(text: str) -> str:
-    """The text with Python's escapes, which are YAML's too, for what would end a line or is not seen."""
+    """Escape line breaks and invisible characters. Python's escape sequences are also valid in YAML."""
     if text.isprintable():
         return text
-    return "".join(one if one.isprintable() else one.encode("unicode_escape").decode() for one in text)
+    return "".join(char if char.isprintable() else char.encode("unicode_escape").decode() for char in text)

@@ -1,4 +1,7 @@
-"""Reading a spec: YAML, then its shape, then its sense; every problem at once, each with file and line."""
+"""Load a spec: parse the YAML, validate the schema, then run the semantic checks.
+
+All problems are reported together, each with its file and line.
+"""
 
 from __future__ import annotations
 
@@ -20,14 +23,14 @@ def load(file: str | Path) -> Topology:
     Raises
     ------
     InputError
-        The file cannot be read, is not YAML, or is no sound spec; all its problems are in the error.
+        The file is unreadable or is not a valid spec. The error lists all problems.
     """
     path = spec_file(file)
     return parse(read_text(path, YAML), str(file if path == Path(file) else path))
 
 
 def parse(text: str, file: str = "<spec>") -> Topology:
-    """Gives the Topology of a spec given as text; `file` is what problems are reported against."""
+    """Parse the text of a spec. `file` is the name used in error messages."""
     from meshlab.model.spec.build import topology
     from meshlab.model.spec.checks import check
     from meshlab.model.spec.repair import Repair
@@ -38,20 +41,22 @@ def parse(text: str, file: str = "<spec>") -> Topology:
         raise InputError.single(
             file, "a spec must be a YAML mapping", "start it with `meshlab: v1` and `name:`", line=1
         )
-    places = Places(file, root)
-    check_format("spec", root.get("meshlab"), file, places.of(("meshlab",))[0])
-    shape = Repair(plain(root), places)
-    problems = list(shape.problems)
-    if shape.spec is not None:
-        problems += check(shape.spec, shape.place, shape.doubt, file)
-    if shape.spec is None and not problems:
+    source_map = Places(file, root)
+    check_format("spec", root.get("meshlab"), file, source_map.of(("meshlab",))[0])
+    recovery = Repair(plain(root), source_map)
+    problems = list(recovery.problems)
+    if recovery.spec is not None:
+        problems += check(recovery.spec, recovery.place, recovery.doubt, file)
+    if recovery.spec is None and not problems:
         problems = [Problem(file, 1, 1, "not a valid spec", "see docs/reference/spec.md")]
-    if problems or shape.spec is None:
+    if problems or recovery.spec is None:
         raise InputError(problems)
-    return topology(shape.spec, origin=file)
+    return topology(recovery.spec, origin=file)
 
 
 @cache
 def reference() -> Topology:
-    """Gives the user's own cluster: Omni, KubeSpan, three masters on EC2, three bare-metal workers."""
+    """Load the bundled reference cluster: Omni, KubeSpan, three EC2 control-plane nodes and three bare-metal
+    workers.
+    """
     return load(data_file("reference.yaml"))

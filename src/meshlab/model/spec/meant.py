@@ -1,4 +1,4 @@
-"""Values of a right shape that nothing real can have: ranges without room, addresses kept by AWS, sizes of zero."""
+"""Reject spec values that match the schema but cannot work, such as reserved addresses or undersized CIDRs."""
 
 from __future__ import annotations
 
@@ -17,49 +17,51 @@ Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 _VERSION = re.compile(r"v?\d{1,4}\.\d{1,4}\.\d{1,4}(?:[-+][0-9A-Za-z.-]{1,40})?")
 _REGION = re.compile(r"[a-z]{2,4}(?:-[a-z]+)+-\d{1,2}")
 _SCHEMES = ("https", "http", "grpc")
-# kube-controller-manager gives each node a /24 of the pods (a /64 of IPv6) and refuses more than 2^16 nodes;
-# kube-apiserver refuses services of fewer than 8 addresses, and up to v1.33 of more than 2^20 (from v1.34 on the
-# feature gate DisableAllocatorDualWrite is on: cmd/kube-apiserver/app/options/validation.go).
+# kube-controller-manager assigns each node a /24 of the pod CIDR (/64 for IPv6) and allows at most 2^16 of
+# them. kube-apiserver needs at least 8 service addresses, and up to v1.33 allows at most 2^20. From v1.34, the
+# DisableAllocatorDualWrite feature gate lifts that limit (cmd/kube-apiserver/app/options/validation.go).
 _NODE = {4: 24, 6: 64}
 _MOST_NODES_BITS = 16
 _FEWEST_SERVICES_BITS = 3
 _MOST_SERVICES_BITS = 20
 _WIDE_SERVICES = (1, 34)
-# AWS keeps the first four addresses of a subnet and the last (VPC user guide, "Subnet sizing").
+# AWS reserves the first four addresses of a subnet and the last (VPC user guide, "Subnet sizing").
 _KEPT_BY_AWS = 4
 
 
 def cluster_networks_are_apart(spec: Spec) -> Iterator[Found]:
-    """Pods and services have ranges of their own, of one family of addresses, which the machines have too."""
+    """The pod and service CIDRs must be disjoint and use the same IP family as the machines."""
     pods, services = (ipaddress.ip_network(text) for text in (spec.networks.pods, spec.networks.services))
-    rests: tuple[Path, ...] = (("networks", "pods"), ("networks", "services"))
+    related_paths: tuple[Path, ...] = (("networks", "pods"), ("networks", "services"))
     if pods.version != services.version:
         yield Found(
             ("networks", "services"),
             f"services use IPv{services.version} but pods use IPv{pods.version}",
             "use one IP family; dual-stack is not supported",
-            rests,
+            related_paths,
         )
     elif pods.overlaps(services):
         yield Found(
             ("networks", "services"),
             f"the service CIDR {services} overlaps the pod CIDR {pods}",
             "choose another range",
-            rests,
+            related_paths,
         )
-    given = [(i, m) for i, m in enumerate(spec.machines) if m.address]
-    if given and all(ipaddress.ip_address(m.address).version != pods.version for _, m in given):
-        first = given[0][1]
+    addressed_machines = [(i, m) for i, m in enumerate(spec.machines) if m.address]
+    if addressed_machines and all(
+        ipaddress.ip_address(m.address).version != pods.version for _, m in addressed_machines
+    ):
+        first = addressed_machines[0][1]
         yield Found(
             ("networks", "pods"),
             f"pods use IPv{pods.version}, but {first.name} has the address {first.address}",
             "use the same IP family for both",
-            tuple(("machines", i, "address") for i, _ in given),
+            tuple(("machines", i, "address") for i, _ in addressed_machines),
         )
 
 
 def cluster_networks_have_room(spec: Spec) -> Iterator[Found]:
-    """Each node takes a range of the pods network, each service an address."""
+    """The pod and service CIDRs must have sizes that Kubernetes accepts."""
     pods, services = (ipaddress.ip_network(text) for text in (spec.networks.pods, spec.networks.services))
     bits = _NODE[pods.version] - pods.prefixlen
     if bits < 0:
@@ -93,7 +95,7 @@ def cluster_networks_have_room(spec: Spec) -> Iterator[Found]:
 
 
 def zones_are_apart(spec: Spec) -> Iterator[Found]:
-    """Two zones are two places: neither share an id nor addresses."""
+    """The zones of a site need distinct IDs and subnets, and sites need disjoint networks."""
     for i, site in enumerate(spec.sites):
         ids: dict[str, str] = {}
         for j, zone in enumerate(site.zones):
@@ -124,33 +126,35 @@ def zones_are_apart(spec: Spec) -> Iterator[Found]:
 
 
 def addresses_can_be_given(spec: Spec) -> Iterator[Found]:
-    """The first and last address of a range are nobody's; AWS keeps four more of each subnet."""
-    place = {zone.name: (site, zone.subnet) for site in spec.sites for zone in site.zones}
-    place |= {site.name: (site, site.network) for site in spec.sites}
+    """A machine cannot use a network address, a broadcast address or one that AWS reserves."""
+    locations = {zone.name: (site, zone.subnet) for site in spec.sites for zone in site.zones}
+    locations |= {site.name: (site, site.network) for site in spec.sites}
     for i, machine in enumerate(spec.machines):
-        site, subnet = place.get(machine.zone or machine.site or "", (None, ""))
+        site, subnet = locations.get(machine.zone or machine.site or "", (None, ""))
         if not machine.address or not subnet or site is None:
             continue
         address = ipaddress.ip_address(machine.address)
         network = ipaddress.ip_network(subnet)
         if address not in network or network.max_prefixlen - network.prefixlen < 2:
             continue
-        number = int(address) - int(network.network_address)
-        last = number == network.num_addresses - 1 and (address.version == 4 or site.place == "aws-region")
-        kept = _KEPT_BY_AWS if site.place == "aws-region" else 1
-        if number < kept or last:
-            whose = (
+        offset = int(address) - int(network.network_address)
+        is_broadcast = offset == network.num_addresses - 1 and (
+            address.version == 4 or site.place == "aws-region"
+        )
+        reserved_count = _KEPT_BY_AWS if site.place == "aws-region" else 1
+        if offset < reserved_count or is_broadcast:
+            reason = (
                 "AWS reserves it" if site.place == "aws-region" else "it is the network or broadcast address"
             )
             yield Found(
                 ("machines", i, "address"),
-                f"{machine.address} cannot be assigned to a machine: {whose}",
-                f"usable addresses start at {network[kept]}",
+                f"{machine.address} cannot be assigned to a machine: {reason}",
+                f"usable addresses start at {network[reserved_count]}",
             )
 
 
 def regions_are_regions(spec: Spec) -> Iterator[Found]:
-    """An AWS region is called like us-east-1."""
+    """An AWS region must have a name like us-east-1."""
     for i, site in enumerate(spec.sites):
         if site.place == "aws-region" and site.region and not _REGION.fullmatch(site.region):
             yield Found(
@@ -159,7 +163,7 @@ def regions_are_regions(spec: Spec) -> Iterator[Found]:
 
 
 def elastic_addresses_are_public(spec: Spec) -> Iterator[Found]:
-    """A fixed public address is a public address."""
+    """`elastic-ip` requires `public-address`."""
     for i, machine in enumerate(spec.machines):
         if machine.elastic_ip and not machine.public_address:
             yield Found(
@@ -170,21 +174,26 @@ def elastic_addresses_are_public(spec: Spec) -> Iterator[Found]:
 
 
 def vault_alone_keeps_logs_and_snapshots(spec: Spec) -> Iterator[Found]:
-    """Only Vault has these volumes, and snapshots need both a place and a time."""
-    for i, pods in enumerate(spec.workloads):
-        said = [key for key in ("audit_storage", "snapshot_storage", "snapshot_every") if getattr(pods, key)]
-        if not said:
+    """Only Vault has audit and snapshot volumes. Snapshots need both a volume and an interval."""
+    for i, workload in enumerate(spec.workloads):
+        set_keys = [
+            key for key in ("audit_storage", "snapshot_storage", "snapshot_every") if getattr(workload, key)
+        ]
+        if not set_keys:
             continue
-        path: Path = ("workloads", i, said[-1].replace("_", "-"))
-        if pods.role != "vault":
-            yield Found(path, f"{pods.name} is not a Vault workload", f"remove `{path[-1]}`")
-        elif bool(pods.snapshot_storage) != bool(pods.snapshot_every) or 0 < pods.snapshot_every < 60:
+        path: Path = ("workloads", i, set_keys[-1].replace("_", "-"))
+        if workload.role != "vault":
+            yield Found(path, f"{workload.name} is not a Vault workload", f"remove `{path[-1]}`")
+        elif (
+            bool(workload.snapshot_storage) != bool(workload.snapshot_every)
+            or 0 < workload.snapshot_every < 60
+        ):
             hint = "set both `snapshot-storage` and `snapshot-every` (at least 1m)"
-            yield Found(path, f"{pods.name} has invalid snapshot settings", hint)
+            yield Found(path, f"{workload.name} has invalid snapshot settings", hint)
 
 
 def omni_takes_its_settings(spec: Spec) -> Iterator[Found]:
-    """Omni as a service backs etcd up hourly at most and daily at least; nobody takes an extension twice."""
+    """Omni SaaS supports etcd backup intervals of 1 to 24 hours. Extension names must be valid and unique."""
     omni = spec.orchestrator
     if omni is None:
         return
@@ -197,19 +206,19 @@ def omni_takes_its_settings(spec: Spec) -> Iterator[Found]:
 
 
 def endpoints_are_addresses(spec: Spec) -> Iterator[Found]:
-    """What clients connect to is a URL with a host."""
-    given: list[tuple[Path, str]] = [(("networks", "endpoint"), spec.networks.endpoint)]
+    """Every endpoint must be a URL with a host."""
+    endpoints: list[tuple[Path, str]] = [(("networks", "endpoint"), spec.networks.endpoint)]
     if spec.discovery:
-        given.append((("discovery", "endpoint"), spec.discovery.endpoint))
+        endpoints.append((("discovery", "endpoint"), spec.discovery.endpoint))
     if spec.orchestrator:
-        given.append((("orchestrator", "endpoint"), spec.orchestrator.endpoint))
-    for path, text in given:
+        endpoints.append((("orchestrator", "endpoint"), spec.orchestrator.endpoint))
+    for path, text in endpoints:
         if text and not _is_address(text):
             yield Found(path, f"{text[:80]!r} is not a valid URL", "for example https://k8s.example:6443")
 
 
 def versions_are_versions(spec: Spec) -> Iterator[Found]:
-    """A version is three numbers: it becomes part of an image's name."""
+    """Versions must have the form major.minor.patch, because they become image tags."""
     for key in ("talos", "kubernetes", "etcd", "omni"):
         text = getattr(spec.versions, key)
         if (text or key not in ("etcd", "omni")) and not _VERSION.fullmatch(text):
@@ -217,7 +226,7 @@ def versions_are_versions(spec: Spec) -> Iterator[Found]:
 
 
 def what_is_there_is_more_than_nothing(spec: Spec) -> Iterator[Found]:
-    """A size that is given is a size; what is not known is left out."""
+    """Sizes and rates must be positive or omitted, and packet loss must be below 100%."""
     for i, machine in enumerate(spec.machines):
         yield from _nothing(machine, ("machines", i), "cores", "memory", "network-rate")
         for j, disk in enumerate(machine.disks):
@@ -233,7 +242,7 @@ def what_is_there_is_more_than_nothing(spec: Spec) -> Iterator[Found]:
 
 
 def filters_are_networks(spec: Spec) -> Iterator[Found]:
-    """Talos' endpoint filters are networks, each with a `!` before it where it takes addresses out."""
+    """Each KubeSpan endpoint filter must be a CIDR, optionally prefixed with `!` to exclude it."""
     for i, text in enumerate(spec.overlay.endpoint_filters if spec.overlay else ()):
         try:
             ipaddress.ip_network(text.removeprefix("!"))

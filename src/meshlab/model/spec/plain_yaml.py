@@ -1,4 +1,4 @@
-"""Plain data as YAML that versions 1.1 and 1.2 read alike, written by libyaml."""
+"""Serialize data with libyaml so that YAML 1.1 and 1.2 parsers read the same values."""
 
 from __future__ import annotations
 
@@ -8,28 +8,28 @@ from typing import Any
 from meshlab.model.parsing import is_text
 
 WIDTH = 1 << 20
-"""Characters of a line: none is broken."""
+"""A line width large enough to disable wrapping."""
 
 
 def written(value: Any, *, style: str | None = None) -> str:
-    """Gives one document in block style, keys in the order given; `style` is that of its scalars, such as ``"``."""
+    """Serialize one document in block style, preserving key order. `style` is the scalar style, such as ``"``."""
     import yaml
 
-    how = {"default_flow_style": False, "sort_keys": False, "allow_unicode": True, "width": WIDTH}
-    text = str(yaml.dump(value, Dumper=_dumper(), default_style=style, **how))
+    options = {"default_flow_style": False, "sort_keys": False, "allow_unicode": True, "width": WIDTH}
+    text = str(yaml.dump(value, Dumper=_dumper(), default_style=style, **options))
     return text.removesuffix("...\n") if text.endswith("\n...\n") else text
 
 
 @cache
 def _dumper() -> type[Any]:
-    """libyaml's, which knows YAML 1.1: what 1.2 takes for more than a text (``1e5``) gets its quotes here."""
+    """Extend libyaml's YAML 1.1 dumper to quote strings that YAML 1.2 reads as another type, such as ``1e5``."""
     from yaml import CSafeDumper
 
     dumper: Any = type("Dumper", (CSafeDumper,), {})
 
-    def text(writer: Any, value: str) -> Any:
+    def represent_string(writer: Any, value: str) -> Any:
         quoted = writer.default_style or (None if is_text(value) else "'")
         return writer.represent_scalar("tag:yaml.org,2002:str", value, style=quoted)
 
-    dumper.add_representer(str, text)
+    dumper.add_representer(str, represent_string)
     return dumper  # type: ignore[no-any-return]

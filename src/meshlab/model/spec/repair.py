@@ -1,8 +1,7 @@
-"""Shape errors of a spec, all of them: each is reported and mended, until what is left can be judged for sense.
+"""Report schema errors and recover from them, so that the semantic checks can run on the rest of a spec.
 
-pydantic stops at the shape: as long as one unit is wrong, no reference has been looked at. So a broken value is
-put right where it is plain what was meant (a misspelled key), else replaced by something harmless and remembered
-as doubtful; then the whole is looked at again.
+pydantic returns no model while any value is invalid. Recovery corrects misspelled keys, replaces other invalid
+values with placeholders, and validates again.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ if TYPE_CHECKING:
 
 _ROUNDS = 12
 _MISSING = object()
-# Harmless values of the required fields, by key; `role` and `name` depend on where they stand.
+# Placeholders for required fields, by key. `_make_placeholder` handles those that depend on the path.
 _NEUTRAL: dict[str, Any] = {
     "meshlab": "v1",
     "latency": "1ms",
@@ -37,7 +36,7 @@ _NEUTRAL: dict[str, Any] = {
 
 
 class Repair:
-    """One pass over plain data: `spec` is None where even the mended data is no spec."""
+    """Validates and repairs `data` in place, collecting `problems`. `spec` is None if recovery fails."""
 
     def __init__(self, data: dict[str, Any], places: Places) -> None:
         self.data = data
@@ -49,11 +48,11 @@ class Repair:
         self.spec = self._run()
 
     def place(self, path: Path) -> tuple[int, int]:
-        """Gives where the user wrote what is at the path, also where a misspelled key was put right."""
-        written: Path = ()
+        """Return the line and column of a path, following corrected keys back to their original spelling."""
+        original_path: Path = ()
         for i, key in enumerate(path):
-            written = (*written, self._renamed.get(path[: i + 1], key))
-        return self.places.of(written)
+            original_path = (*original_path, self._renamed.get(path[: i + 1], key))
+        return self.places.of(original_path)
 
     def _run(self) -> Spec | None:
         from pydantic import ValidationError
@@ -62,20 +61,20 @@ class Repair:
             try:
                 return Spec.model_validate(self.data)
             except ValidationError as error:
-                self._mend([(_path(item), item) for item in error.errors()])
+                self._mend([(_path(detail), detail) for detail in error.errors()])
         return None
 
     def _mend(self, items: list[tuple[Path, Any]]) -> None:
-        items = [(path, item) for path, item in items if not _is_noise(path, item, items)]
-        for path, item in sorted(items, key=lambda pair: pair[1]["type"] != "extra_forbidden"):
-            if item["type"] == "missing" and _look(self.data, path) is not _MISSING:
-                continue  # a misspelled key has just become this one
+        items = [(path, detail) for path, detail in items if not _is_noise(path, detail, items)]
+        for path, detail in sorted(items, key=lambda pair: pair[1]["type"] != "extra_forbidden"):
+            if detail["type"] == "missing" and _look(self.data, path) is not _MISSING:
+                continue  # Correcting a misspelled key has just supplied it.
             if not self.doubt.under(path):
-                self._report(path, item)
-            if item["type"] == "extra_forbidden":
+                self._report(path, detail)
+            if detail["type"] == "extra_forbidden":
                 self._unknown_key(path)
             else:
-                self._replace(path, item)
+                self._replace(path, detail)
 
     def _report(self, path: Path, item: Any) -> None:
         line, column = self.place(path)
@@ -85,32 +84,32 @@ class Repair:
             self.problems.append(problem)
 
     def _unknown_key(self, path: Path) -> None:
-        holder = _look(self.data, path[:-1])
+        parent = _look(self.data, path[:-1])
         key = str(path[-1])
-        value = holder.pop(key)
-        near = _near_key(key, path[:-1])
-        if near and near in holder:
-            self.doubt.add((*path[:-1], near))
-        elif near:
-            holder[near] = value
-            self._renamed[(*path[:-1], near)] = key
+        value = parent.pop(key)
+        suggestion = _near_key(key, path[:-1])
+        if suggestion and suggestion in parent:
+            self.doubt.add((*path[:-1], suggestion))
+        elif suggestion:
+            parent[suggestion] = value
+            self._renamed[(*path[:-1], suggestion)] = key
 
     def _replace(self, path: Path, item: Any) -> None:
         self.doubt.add(path)
-        holder = _look(self.data, path[:-1])
+        parent = _look(self.data, path[:-1])
         key = path[-1] if path else ""
-        if isinstance(holder, list) and isinstance(key, int):
+        if isinstance(parent, list) and isinstance(key, int):
             value = {} if item["type"] in ("model_type", "model_attributes_type") else self._name()
-            if key < len(holder):
-                holder[key] = value
+            if key < len(parent):
+                parent[key] = value
             else:
-                holder.append(value)
-        elif isinstance(holder, dict):
+                parent.append(value)
+        elif isinstance(parent, dict):
             field = _field(path)
             if field is not None and not field.is_required():
-                holder.pop(str(key), None)
+                parent.pop(str(key), None)
             else:
-                holder[str(key)] = self._neutral(path)
+                parent[str(key)] = self._neutral(path)
         else:
             self._replace(path[:-1], item)
 
@@ -133,7 +132,8 @@ class Repair:
 
 def _path(item: Any) -> Path:
     loc: tuple[str | int, ...] = item["loc"]
-    last = len(loc) - 1 if item["type"] == "extra_forbidden" else len(loc)  # a key, whatever it looks like
+    # An unknown key is user input, so keep it even if it resembles a union tag.
+    last = len(loc) - 1 if item["type"] == "extra_forbidden" else len(loc)
     return tuple(part for i, part in enumerate(loc) if i == last or not _is_union_tag(part))
 
 
@@ -142,24 +142,28 @@ def _is_union_tag(part: str | int) -> bool:
 
 
 def _is_noise(path: Path, item: Any, items: list[tuple[Path, Any]]) -> bool:
-    """Errors that only echo another: a list found short because its items are bad, the other half of a union."""
+    """Return whether an error follows from another: a list shortened by invalid items, or a union's other branch."""
     match item["type"]:
         case "too_short":
             return any(other != path and other[: len(path)] == path for other, _ in items)
         case "literal_error":
             return str(item["ctx"]["expected"]) == "''"
         case "string_pattern_mismatch" | "string_too_long" | "string_type":
-            twin = [other for p, other in items if p == path and other["type"] == "value_error"]
-            return bool(twin) and "/" in str(item["input"])
+            other_branch_errors = [
+                other for p, other in items if p == path and other["type"] == "value_error"
+            ]
+            return bool(other_branch_errors) and "/" in str(item["input"])
         case "value_error":
-            twin = [other for p, other in items if p == path and other["type"] == "string_pattern_mismatch"]
-            return bool(twin) and "/" not in str(item["input"])
+            other_branch_errors = [
+                other for p, other in items if p == path and other["type"] == "string_pattern_mismatch"
+            ]
+            return bool(other_branch_errors) and "/" not in str(item["input"])
         case _:
             return False
 
 
 class _Given:
-    """A value as a message shows it: the first 80 characters."""
+    """An input value, shortened to 80 characters for error messages."""
 
     def __init__(self, value: Any) -> None:
         self._text = reprlib.repr(value) if isinstance(value, (dict, list)) else repr(value)
@@ -173,16 +177,16 @@ class _Given:
 
 
 def explain(item: Any, path: Path) -> tuple[str, str]:
-    """Gives what a shape error means and what to do about it, without the words of the validator."""
-    where = _where(path)
-    given = _Given(item.get("input"))
+    """Translate a pydantic error to a user-facing message and hint."""
+    label = _where(path)
+    value = _Given(item.get("input"))
     match item["type"]:
         case "extra_forbidden":
-            near = _near_key(str(path[-1]), path[:-1])
+            suggestion = _near_key(str(path[-1]), path[:-1])
             known = ", ".join(_keys(path[:-1]))
             return (
                 f"unknown key {str(path[-1])!r}",
-                f"did you mean {near!r}?" if near else f"valid keys: {known}",
+                f"did you mean {suggestion!r}?" if suggestion else f"valid keys: {known}",
             )
         case "missing" if isinstance(path[-1], int):
             return f"{_where(path[:-1])}: too few items, got {path[-1]}", ""
@@ -192,32 +196,32 @@ def explain(item: Any, path: Path) -> tuple[str, str]:
         case "literal_error":
             expected = str(item["ctx"]["expected"])
             options = expected.replace("'", "").replace(" or ", ", ").split(", ")
-            found = near_names(str(given), options)
+            suggestions = near_names(str(value), options)
             return (
-                f"{where}: {given!r} is not one of {expected}",
-                f"did you mean {found[0]!r}?" if found else "",
+                f"{label}: {value!r} is not one of {expected}",
+                f"did you mean {suggestions[0]!r}?" if suggestions else "",
             )
         case "value_error":
-            return f"{where}: {item['ctx']['error']!s}", ""
+            return f"{label}: {item['ctx']['error']!s}", ""
         case "string_pattern_mismatch":
-            return f"{where}: {given!r} is not a valid name", "letters, digits, dot, dash and underscore only"
+            return f"{label}: {value!r} is not a valid name", "letters, digits, dot, dash and underscore only"
         case "too_short":
-            return f"{where}: must not be empty", "add at least one item"
+            return f"{label}: must not be empty", "add at least one item"
         case "too_long":
             limit = item["ctx"]["max_length"]
-            return f"{where}: got {item['ctx']['actual_length']} items, expected {limit}", ""
+            return f"{label}: got {item['ctx']['actual_length']} items, expected {limit}", ""
         case "model_type" | "model_attributes_type" | "dict_type":
-            return f"{where}: expected a mapping, but got {given!r}", ""
+            return f"{label}: expected a mapping, but got {value!r}", ""
         case "tuple_type" | "list_type":
-            return f"{where}: expected a list, but got {given!r}", "start each item with a dash"
+            return f"{label}: expected a list, but got {value!r}", "start each item with a dash"
         case _:
             text = str(item["msg"]).replace("Input should be a valid", "should be a").replace("Input s", "s")
             text = text.replace("a integer", "an integer").split(", unable")[0]
-            return f"{where}: {text[:1].lower()}{text[1:]}, but got {given!r}", ""
+            return f"{label}: {text[:1].lower()}{text[1:]}, but got {value!r}", ""
 
 
 def _where(path: Path) -> str:
-    """The part of a path that a reader of the line needs: ``disks.size``, ``voters``, ``machine``."""
+    """Shorten a path for a message that already has a line number: ``disks.size``, ``voters``, ``this machine``."""
     words = [str(part) for part in path if not isinstance(part, int)]
     if len(words) > 1 and words[0] in ("sites", "machines", "links", *_PLURALS):
         return ".".join(words[1:])
@@ -260,8 +264,8 @@ _KUBERNETES_KEYS = {
 def _near_key(key: str, path: Path) -> str | None:
     if _KUBERNETES_KEYS.get(key) in _keys(path):
         return _KUBERNETES_KEYS[key]
-    near = near_names(key.replace("_", "-"), _keys(path))
-    return near[0] if near else None
+    suggestions = near_names(key.replace("_", "-"), _keys(path))
+    return suggestions[0] if suggestions else None
 
 
 def _keys(path: Path) -> list[str]:
@@ -270,7 +274,7 @@ def _keys(path: Path) -> list[str]:
 
 
 def _model(path: Path) -> type[BaseModel] | None:
-    """The model of the map at a path."""
+    """Return the pydantic model of the mapping at a path."""
     model: type[BaseModel] = Spec
     for part in path:
         if isinstance(part, int):

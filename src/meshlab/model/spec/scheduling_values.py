@@ -37,13 +37,15 @@ def _key(value: Any) -> str:
 def _labels(value: Any) -> Labels:
     if not isinstance(value, dict):
         raise ValueError("expected a mapping such as {disk: ssd}")
-    found = {}
+    labels = {}
     for key, item in value.items():
-        text = str(item).lower() if isinstance(item, bool) else "" if item is None else str(item)
+        text = "" if item is None else str(item)
+        if isinstance(item, bool):
+            text = text.lower()
         if not re.fullmatch(r"[\w.-]{0,253}", text, re.ASCII):
             raise ValueError(f"{text[:80]!r} is not a valid label value")
-        found[_key(key)] = text
-    return tuple(sorted(found.items()))
+        labels[_key(key)] = text
+    return tuple(sorted(labels.items()))
 
 
 def _resources(value: Any) -> tuple[tuple[str, float], ...]:

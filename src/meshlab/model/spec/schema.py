@@ -1,4 +1,4 @@
-"""The shape of a spec file, as pydantic models; `json_schema` publishes it for editors."""
+"""The schema of a spec file, as pydantic models. `json_schema` exports it for editors."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ else:
 
 
 class Part(BaseModel):
-    """What every part of a spec has: strict keys, written with dashes."""
+    """Base class for spec models. Keys are hyphenated, and unknown keys are rejected."""
 
     model_config = ConfigDict(
         extra="forbid",
@@ -49,7 +49,7 @@ class Part(BaseModel):
 
 
 class Named(Part):
-    """A part with a name, how it fails and where that is known from."""
+    """The fields that all components share: name, failure rate, repair time and provenance."""
 
     name: Name = Field(description="Unique name.")
     fails: Frequency | None = Field(
@@ -422,7 +422,7 @@ class Spec(Part):
 
 
 def json_schema() -> dict[str, Any]:
-    """Gives the JSON Schema of the format, for editors (``docs/spec.schema.json`` is this)."""
+    """Return the JSON Schema that is published as ``docs/spec.schema.json``."""
     schema = Spec.model_json_schema(by_alias=True)
     schema["$schema"] = "https://json-schema.org/draft/2020-12/schema"
     schema["title"] = "meshlab spec"

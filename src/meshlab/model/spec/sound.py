@@ -1,4 +1,4 @@
-"""Whether a topology that was made by code is one that a spec could say."""
+"""Apply the spec validation rules to a topology that was built in code."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from meshlab.model.topology import Topology
 
 
 def objections(topology: Topology) -> tuple[Found, ...]:
-    """Gives what `load` would object to in this topology's spec; nothing where it is sound."""
+    """Return the violations that `load` would report for this topology's spec."""
     from pydantic import ValidationError
 
     from meshlab.model.spec.checks import RULES
@@ -18,6 +18,7 @@ def objections(topology: Topology) -> tuple[Found, ...]:
         spec = Spec.model_validate(document(topology))
     except ValidationError as error:
         return tuple(
-            Found(one["loc"], f"{'.'.join(map(str, one['loc']))}: {one['msg']}") for one in error.errors()
+            Found(detail["loc"], f"{'.'.join(map(str, detail['loc']))}: {detail['msg']}")
+            for detail in error.errors()
         )
-    return tuple({found.message: found for rule in RULES for found in rule(spec)}.values())
+    return tuple({violation.message: violation for rule in RULES for violation in rule(spec)}.values())

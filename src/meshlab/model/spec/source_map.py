@@ -1,4 +1,4 @@
-"""Where things stand in a YAML file: from a path of keys to a line and a column."""
+"""Map key paths to line and column positions in a YAML file."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ Path = tuple[str | int, ...]
 
 
 class Places:
-    """The lines of one YAML document as `parse_yaml` gives it.
+    """The source positions of a document returned by `parse_yaml`.
 
-    A key that came by a merge (``<<: *master``) is found where it was written, in the map that was merged.
+    A merged key (``<<: *master``) is located in the mapping that defines it.
     """
 
     def __init__(self, file: str, root: Any) -> None:
@@ -18,19 +18,19 @@ class Places:
         self._root = root
 
     def of(self, path: Path) -> tuple[int, int]:
-        """Gives line and column (from 1) of what is at the path, or of the nearest part above it."""
+        """Return the 1-based line and column of a path, or of its nearest existing ancestor."""
         node = self._root
-        place = (1, 1)
+        position = (1, 1)
         for key in path:
-            found = _key_place(node, key)
-            if found is None:
+            key_position = _key_place(node, key)
+            if key_position is None:
                 break
-            place = found
+            position = key_position
             try:
                 node = node[key]
             except (KeyError, IndexError, TypeError):
                 break
-        return place
+        return position
 
 
 def _key_place(node: Any, key: str | int) -> tuple[int, int] | None:

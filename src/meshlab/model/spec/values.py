@@ -1,4 +1,4 @@
-"""The values a spec may hold: quantities with units, distributions, addresses; each with its JSON Schema."""
+"""Pydantic field types for quantities, distributions, addresses and ports, each with its JSON Schema."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ _GREATEST: dict[Dimension, tuple[float, str]] = {
 
 
 def _meant(found: float, value: Any, dimension: Dimension) -> float:
-    """Gives a quantity that something real can have."""
+    """Return `parsed`, or raise `UnitError` if it is negative or implausibly large."""
     if found < 0:
         raise UnitError(f"a {dimension} cannot be negative: {value!r}")
-    most, words = _GREATEST[dimension]
-    if found > most:
-        raise UnitError(f"a {dimension} cannot exceed {words}: {value!r}")
+    maximum, maximum_text = _GREATEST[dimension]
+    if found > maximum:
+        raise UnitError(f"a {dimension} cannot exceed {maximum_text}: {value!r}")
     return found
 
 
@@ -60,10 +60,10 @@ _FORMS = {
 
 
 def distribution(value: Any) -> Distribution:
-    """Gives the distribution of a duration: ``0.8ms``, or a map of one of the five forms.
+    """Parse a constant duration, such as ``0.8ms``, or a mapping of distribution parameters.
 
-    ``{median, sigma}`` is lognormal, ``{mean}`` exponential, ``{low, high}`` uniform,
-    ``{low, mode, high}`` triangular, ``{mean, shape}`` gamma; ``source`` may stand beside.
+    ``{median, sigma}`` is lognormal, ``{mean}`` exponential, ``{low, high}`` uniform, ``{low, mode, high}``
+    triangular and ``{mean, shape}`` gamma. Each may also have a ``source``.
     """
     if isinstance(value, (str, int, float)):
         return Distribution.constant(_meant(parse(value, "duration"), value, "duration"))
@@ -71,15 +71,15 @@ def distribution(value: Any) -> Distribution:
         raise UnitError(
             "expected a duration or a distribution, for example 12ms or {median: 0.8ms, sigma: 0.35}"
         )
-    given = {str(key): item for key, item in value.items()}
-    source = str(given.pop("source", ""))
-    kind = _FORMS.get(frozenset(given))
+    parameters = {str(key): item for key, item in value.items()}
+    source = str(parameters.pop("source", ""))
+    kind = _FORMS.get(frozenset(parameters))
     if kind is None:
         forms = "; ".join("{" + ", ".join(sorted(form)) + "}" for form in _FORMS)
         raise UnitError(
-            f"unknown distribution with {', '.join(sorted(given)) or 'nothing'}; use one of: {forms}"
+            f"unknown distribution with {', '.join(sorted(parameters)) or 'nothing'}; use one of: {forms}"
         )
-    numbers = {k: _bare(k, v) if k in _BARE else _time(k, v) for k, v in given.items()}
+    numbers = {k: _bare(k, v) if k in _BARE else _time(k, v) for k, v in parameters.items()}
     try:
         match kind:
             case "lognormal":
@@ -103,7 +103,7 @@ _BARE = {"sigma": "lognormal sigma", "shape": "gamma shape"}
 
 
 _WITHIN = {"sigma": (0.0, 5.0), "shape": (1e-3, 1e6)}
-"""Between what a bare number lies: a sigma of 5 has its 95th percentile 3,700 times above the median."""
+"""The allowed ranges. With a sigma of 5, the 95th percentile is already 3,700 times the median."""
 
 
 def _time(key: str, value: Any) -> float:

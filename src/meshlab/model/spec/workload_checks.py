@@ -13,21 +13,25 @@ from meshlab.model.suggestions import near_names
 
 def entries(spec: Spec) -> Iterator[tuple[Path, ApplicationSpec]]:
     """Yield every workload of both sections with its path."""
-    for section, parts in (("workloads", spec.workloads), ("applications", spec.applications)):
-        for i, part in enumerate(parts):
-            yield (section, i), part
+    for section, workloads in (("workloads", spec.workloads), ("applications", spec.applications)):
+        for i, workload in enumerate(workloads):
+            yield (section, i), workload
 
 
 def pod_counts_agree(spec: Spec) -> Iterator[Found]:
     """No count exceeds the replicas, and the cluster stays within the Kubernetes pod limit."""
     total = 0
-    for path, part in entries(spec):
+    for path, workload in entries(spec):
         replicas = (
-            len(spec.machines) if part.controller == "daemonset" else max(part.replicas, len(part.machines))
+            len(spec.machines)
+            if workload.controller == "daemonset"
+            else max(workload.replicas, len(workload.machines))
         )
-        for key, count in (("min-ready", part.min_ready), ("unscheduled", part.unscheduled)):
+        for key, count in (("min-ready", workload.min_ready), ("unscheduled", workload.unscheduled)):
             if count > max(replicas, 1):
-                message = f"`{key}` of {part.name} is {count}, which exceeds its replica count of {replicas}"
+                message = (
+                    f"`{key}` of {workload.name} is {count}, which exceeds its replica count of {replicas}"
+                )
                 yield Found((*path, key), message, f"lower `{key}`", ((*path, "replicas"),))
         if total <= MAX_PODS < total + replicas:
             yield Found(
@@ -38,38 +42,40 @@ def pod_counts_agree(spec: Spec) -> Iterator[Found]:
 
 def budgets_have_one_limit(spec: Spec) -> Iterator[Found]:
     """Kubernetes rejects a disruption budget with both limits, and one with neither has no effect."""
-    for path, part in entries(spec):
-        budget = part.disruption_budget
+    for path, workload in entries(spec):
+        budget = workload.disruption_budget
         where = (*path, "disruption-budget")
         if budget and (budget.min_available is None) == (budget.max_unavailable is None):
-            message = f"the disruption budget of {part.name} needs exactly one limit"
+            message = f"the disruption budget of {workload.name} needs exactly one limit"
             yield Found(where, message, "set either `min-available` or `max-unavailable`", (where,))
 
 
 def profile_settings_have_a_profile(spec: Spec) -> Iterator[Found]:
     """A forgotten `role` must not turn Vault or a blockchain node into an ordinary application."""
-    for i, part in enumerate(spec.workloads):
-        keys = [key for key in ("group", "mode", "seal", "audit_devices") if getattr(part, key)]
-        if keys and not part.role:
-            message = f"{part.name} sets `{keys[0].replace('_', '-')}`, but 'role' is missing"
+    for i, workload in enumerate(spec.workloads):
+        keys = [key for key in ("group", "mode", "seal", "audit_devices") if getattr(workload, key)]
+        if keys and not workload.role:
+            message = f"{workload.name} sets `{keys[0].replace('_', '-')}`, but 'role' is missing"
             yield Found(("workloads", i), message, "add it", (("workloads", i, "role"),))
-        if part.role and not part.replicas and not part.machines:
-            yield Found(("workloads", i, "replicas"), f"{part.name} has no replicas", "set at least 1")
+        if workload.role and not workload.replicas and not workload.machines:
+            yield Found(("workloads", i, "replicas"), f"{workload.name} has no replicas", "set at least 1")
 
 
 def topology_names_are_spelled_correctly(spec: Spec) -> Iterator[Found]:
     """A misspelled short name would be taken for a label that no node has, which disables anti-affinity."""
     known = {*TOPOLOGY_KEYS, *(key for machine in spec.machines for key, _ in machine.labels)}
-    for path, part in entries(spec):
+    for path, workload in entries(spec):
         for key, terms in (
-            ("affinity", part.affinity),
-            ("anti-affinity", part.anti_affinity),
-            ("spread", part.spread),
+            ("affinity", workload.affinity),
+            ("anti-affinity", workload.anti_affinity),
+            ("spread", workload.spread),
         ):
-            for name in (
-                term.topology for term in terms if term.topology not in known and "/" not in term.topology
-            ):
-                if near := ["node"] if name == "hostname" else near_names(name, list(TOPOLOGY_KEYS)):
+            for term in terms:
+                name = term.topology
+                if name in known or "/" in name:
+                    continue
+                near = ["node"] if name == "hostname" else near_names(name, list(TOPOLOGY_KEYS))
+                if near:
                     yield Found(
                         (*path, key),
                         f"unknown topology {name!r}",

@@ -1,4 +1,4 @@
-"""Writing a Topology back as a spec file that `load` reads to the same Topology."""
+"""Serialize a `Topology` to a spec that `load` reads back unchanged."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ _DURATIONS = {
 
 
 def document(topology: Topology) -> dict[str, Any]:
-    """Gives the spec as plain data, in the order people read it in."""
+    """Return the spec as plain data, with its sections in reading order."""
     data: dict[str, Any] = {"meshlab": "v1", "name": topology.name}
     for key, value in (
         ("versions", topology.versions),
@@ -142,18 +142,22 @@ def _component(topology: Topology, component: c.Component) -> dict[str, Any]:
 
 
 def _part(value: Any) -> dict[str, Any]:
-    """A part by its keys: the name first, how it fails and where that is known from at the end."""
+    """Return a dataclass's non-default fields, with the name first and reliability and provenance last."""
     data: dict[str, Any] = {}
-    last: dict[str, Any] = {}
+    trailing: dict[str, Any] = {}
     for field in fields(value):
-        given = getattr(value, field.name)
+        field_value = getattr(value, field.name)
         if field.name == "reliability":
-            last.update(_reliability(given))
-        elif given is not None and (given != field.default or _depends_on_engine(value, field.name)):
-            known = last if field.name in ("source", "gaps") and "name" in data else data
-            listed = isinstance(value, c.LoadBalancer) and field.name == "ports"
-            known[field.name.replace("_", "-")] = list(given) if listed else _value(field.name, given)
-    return data | last
+            trailing.update(_reliability(field_value))
+        elif field_value is not None and (
+            field_value != field.default or _depends_on_engine(value, field.name)
+        ):
+            target = trailing if field.name in ("source", "gaps") and "name" in data else data
+            is_port_list = isinstance(value, c.LoadBalancer) and field.name == "ports"
+            target[field.name.replace("_", "-")] = (
+                list(field_value) if is_port_list else _value(field.name, field_value)
+            )
+    return data | trailing
 
 
 def _depends_on_engine(value: Any, name: str) -> bool:

@@ -1,1 +1,1 @@
-"""Archives and packed files: the members of each kind, from streams that come once."""
+"""Streaming readers for tar, zip and compressed files. Start with `members`, which defines their output."""

@@ -1,6 +1,6 @@
-"""Packed streams unpacked: gzip, bzip2, xz, zstd and lz4, each known by its first bytes, whatever its name.
+"""Decompress gzip, bzip2, xz, zstd and lz4 streams, which are identified by their magic bytes.
 
-What is damaged or cut gives what it has. Memory stays small whatever a file claims of itself.
+Corrupt or truncated input yields its readable prefix. Memory use is bounded regardless of the sizes in the headers.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from meshlab.model.parsing.streams import CUT, PART, Damaged, Stream
 
 Unpack = Callable[[Stream], Iterator[bytes]]
 _MOST_MEMORY = 256 << 20
-"""Of a dictionary: xz's own highest level takes 64 MiB."""
+"""The limit for the xz dictionary. The highest preset needs 64 MiB."""
 _READ = 1 << 16
 
 
 class Compression(NamedTuple):
-    """One way to pack a stream: its first bytes, the endings of names that say so, and how it is undone."""
+    """A compression format with its magic bytes, file suffixes and decompression function."""
 
     name: str
     magic: bytes
@@ -31,23 +31,23 @@ class Compression(NamedTuple):
 
 
 def gunzipped(source: Stream) -> Iterator[bytes]:
-    """Gives what gzip packed; several files in one, as log rotation makes them, are one."""
+    """Decompress gzip, including the concatenated members that log rotation produces."""
     while source.peek(2) == b"\x1f\x8b":
         yield from inflated(source, zlib.MAX_WBITS | 16)
 
 
 def inflated(source: Stream, form: int = -zlib.MAX_WBITS) -> Iterator[bytes]:
-    """Gives what deflate packed; what follows it stays in the source."""
-    engine = zlib.decompressobj(form)
+    """Decompress one deflate stream, leaving any following bytes in `source`."""
+    decompressor = zlib.decompressobj(form)
     with _errors():
-        while not engine.eof:
-            packed = engine.unconsumed_tail or source.take(_READ)
-            part = engine.decompress(packed, PART)
-            if part:
-                yield part
-            elif not packed:
+        while not decompressor.eof:
+            compressed = decompressor.unconsumed_tail or source.take(_READ)
+            chunk = decompressor.decompress(compressed, PART)
+            if chunk:
+                yield chunk
+            elif not compressed:
                 raise Damaged(source.damage or CUT)
-    source.back(engine.unused_data)
+    source.back(decompressor.unused_data)
 
 
 def _bunzipped(source: Stream) -> Iterator[bytes]:
@@ -63,30 +63,30 @@ def _unxz(source: Stream) -> Iterator[bytes]:
 def _engine(engine: Any, source: Stream) -> Iterator[bytes]:
     with _errors():
         while not engine.eof:
-            packed = source.take(_READ) if engine.needs_input else b""
-            if not packed and engine.needs_input:
+            compressed = source.take(_READ) if engine.needs_input else b""
+            if not compressed and engine.needs_input:
                 raise Damaged(source.damage or CUT)
-            part = engine.decompress(packed, PART)
-            if part:
-                yield part
+            chunk = engine.decompress(compressed, PART)
+            if chunk:
+                yield chunk
     source.back(engine.unused_data)
 
 
 def _by_arrow(name: str) -> Unpack:
-    """Python has zstd from 3.14 on only; pyarrow, which keeps our rows, has it everywhere."""
+    """Return a decompressor that uses pyarrow. The standard library has no zstd before Python 3.14."""
 
     def unpack(source: Stream) -> Iterator[bytes]:
         import pyarrow as pa
 
         with _errors(), pa.input_stream(_File(source), compression=name) as stream:
-            while part := stream.read(_READ):
-                yield part
+            while chunk := stream.read(_READ):
+                yield chunk
 
     return unpack
 
 
 class _File(io.BufferedIOBase):
-    """As much of a file as pyarrow asks for."""
+    """The minimal file interface that pyarrow needs to read a `ByteStream`."""
 
     def __init__(self, source: Stream) -> None:
         self._source = source
@@ -100,7 +100,7 @@ class _File(io.BufferedIOBase):
 
 @contextmanager
 def _errors() -> Iterator[None]:
-    """Report the errors of a decompressor as damage."""
+    """Convert a decompressor's exceptions to `CorruptStreamError`."""
     try:
         yield
     except (zlib.error, lzma.LZMAError, OSError, ValueError) as error:
@@ -123,4 +123,4 @@ IN_ZIP: dict[int, Unpack] = {
     93: _by_arrow("zstd"),
     95: _unxz,
 }
-"""Methods of a zip file's members (APPNOTE 4.4.5)."""
+"""Decompressors by zip compression method (APPNOTE 4.4.5)."""

@@ -1,4 +1,4 @@
-"""What an archive holds: members with a name, each a stream, or the reason why it is none."""
+"""The member type that the archive readers yield, and common reasons for skipping a member."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ DEVICE = "is a device or a pipe, not a file"
 
 
 class Member(NamedTuple):
-    """A member of an archive, of the size that the archive claims; one without a stream says why."""
+    """A file in an archive, with its declared `size`. If `stream` is None, `skip_reason` explains why."""
 
     name: str
     stream: Stream | None

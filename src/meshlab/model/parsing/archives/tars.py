@@ -1,7 +1,7 @@
-"""The members of a tar archive, from a stream that comes once.
+"""Read a tar archive from a forward-only stream.
 
-Python's `tarfile` keeps headers of any length in memory and gives nothing of a member that is cut, so only its reading
-of one block is used (`TarInfo.frombuf`). Formats: ustar, GNU, pax (POSIX.1-2001, "pax Interchange Format").
+`tarfile` buffers headers of any length and discards truncated members, so only its header parser
+(`TarInfo.frombuf`) is used. Supported formats: ustar, GNU and pax (POSIX.1-2001, "pax Interchange Format").
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from meshlab.model.parsing.streams import CUT, Damaged, Stream
 
 BLOCK = 512
 _MOST_HEADER = 1 << 20
-"""Bytes of a header with a long name or attributes; a path has 4,096 at most."""
+"""The limit for a long-name or pax header. A path has at most 4,096 bytes."""
 _FILES = (tarfile.REGTYPE, tarfile.AREGTYPE, tarfile.CONTTYPE)
 _LINKS = (tarfile.SYMTYPE, tarfile.LNKTYPE)
 _LONG_NAME = tarfile.GNUTYPE_LONGNAME
@@ -25,21 +25,21 @@ _RECORD = re.compile(rb"(\d{1,7}) ([^=]{1,100})=")
 
 
 def is_tar(head: bytes) -> bool:
-    """Tells whether a file that begins so is a tar archive: its first block carries a sum of itself."""
+    """Return whether `head` starts with a tar header that has a valid checksum."""
     return len(head) >= BLOCK and _block(head[:BLOCK]) is not None
 
 
 def tar_members(source: Stream) -> Members:
-    """Gives the members in their order; folders are left out.
+    """Yield the members in order, except directories.
 
     Raises
     ------
-    Damaged
-        What follows the members that were given cannot be had.
+    CorruptStreamError
+        The rest of the archive is unreadable.
     """
     name = ""
     size = None
-    holes = False
+    is_sparse = False
     while (head := source.take(BLOCK)).strip(b"\0"):
         info = _block(head)
         if info is None:
@@ -52,40 +52,42 @@ def tar_members(source: Stream) -> Members:
             if info.type == _LONG_NAME:
                 name = _text(data.rstrip(b"\0"))
             elif info.type in (_PAX, tarfile.SOLARIS_XHDTYPE):
-                found = _attributes(data)
-                name = found.get("path", name)
-                size = int(found["size"]) if _SIZE.match(found.get("size", "")) else size
-                holes = any(key.startswith("GNU.sparse.") for key in found)
+                attributes = _attributes(data)
+                name = attributes.get("path", name)
+                size = int(attributes["size"]) if _SIZE.match(attributes.get("size", "")) else size
+                is_sparse = any(key.startswith("GNU.sparse.") for key in attributes)
             continue
         length = info.size if size is None else size
-        called = name or info.name
-        if holes or info.type == tarfile.GNUTYPE_SPARSE:
+        member_name = name or info.name
+        if is_sparse or info.type == tarfile.GNUTYPE_SPARSE:
             _pass(source, head, length + -length % BLOCK)
-            yield Member(called, None, f"has holes (tar --sparse): {BY_HAND}")
+            yield Member(member_name, None, f"has holes (tar --sparse): {BY_HAND}")
         elif info.type in _FILES:
             stream = Stream(source.exactly(length))
-            yield Member(called, stream, size=length)
+            yield Member(member_name, stream, size=length)
             for _ in stream.parts():
-                pass  # what was not wanted of it
+                pass  # Discard whatever the caller did not read.
             if stream.damage:
                 raise Damaged(stream.damage)
             source.take(-length % BLOCK)
         elif info.type in _LINKS:
-            yield Member(called, None, LINK)
+            yield Member(member_name, None, LINK)
         elif info.type != tarfile.DIRTYPE:
-            yield Member(called, None, DEVICE)
+            yield Member(member_name, None, DEVICE)
         name = ""
         size = None
-        holes = False
+        is_sparse = False
     if not head:
         raise Damaged(source.damage or "the end-of-archive marker is missing")
 
 
 def _pass(source: Stream, head: bytes, size: int) -> None:
-    """Leaves a file with holes behind; GNU's own kind has further blocks that say where these are."""
-    more = tarfile.TarInfo.frombuf(head, "utf-8", "replace").type == tarfile.GNUTYPE_SPARSE and head[482]
-    while more and (block := source.take(BLOCK)):
-        more = len(block) == BLOCK and block[504]
+    """Skip a sparse file, including the extension blocks of a GNU sparse header."""
+    is_extended = (
+        tarfile.TarInfo.frombuf(head, "utf-8", "replace").type == tarfile.GNUTYPE_SPARSE and head[482]
+    )
+    while is_extended and (block := source.take(BLOCK)):
+        is_extended = len(block) == BLOCK and block[504]
     for _ in source.parts(size):
         pass
 
@@ -99,16 +101,16 @@ def _block(head: bytes) -> tarfile.TarInfo | None:
 
 
 def _attributes(data: bytes) -> dict[str, str]:
-    """The attributes of a pax header: each record says its own length first."""
-    found = {}
-    at = 0
-    while record := _RECORD.match(data, at):
-        end = at + int(record[1])
+    """Parse the length-prefixed records of a pax header."""
+    attributes = {}
+    offset = 0
+    while record := _RECORD.match(data, offset):
+        end = offset + int(record[1])
         if end <= record.end():
             break
-        found[_text(record[2])] = _text(data[record.end() : end - 1])
-        at = end
-    return found
+        attributes[_text(record[2])] = _text(data[record.end() : end - 1])
+        offset = end
+    return attributes
 
 
 def _text(data: bytes) -> str:

@@ -1,4 +1,4 @@
-"""The members of a zip archive: by its list at the end, or one after the other where that is missing (a cut download).
+"""Read a zip archive from its central directory, or from the local headers if the file is truncated.
 
 Sizes and methods are those of APPNOTE.TXT 6.3.10, sections 4.3 and 4.4.
 """
@@ -18,32 +18,32 @@ from meshlab.model.parsing.streams import CUT, PART, Damaged, Stream
 
 _MAGIC = b"PK\x03\x04"
 BEGINNINGS = (_MAGIC, b"PK\x05\x06")
-"""Of an archive with members, and of one without."""
+"""The first bytes of a non-empty and an empty archive."""
 _NO_LIST = "its central directory is missing; the file may be truncated"
 ENCRYPTED = "is encrypted: unpack it with its password and pass the folder"
 _HEADER = struct.Struct("<4sHHHHHLLLHH")
 _FARTHEST = 1 << 60
-"""Beyond it no file can be asked."""
+"""Larger offsets are not safe to pass to `seek`."""
 _NEXT = (_MAGIC, b"PK\x01\x02")
 _MOST_LIST = 64 << 20
-"""Bytes of the list at the end: half a million members."""
+"""The size limit of the central directory, enough for half a million members."""
 
 
 def zip_members(file: BinaryIO, counted: Callable[[Stream], Stream]) -> Members:
-    """Gives the members in their order; folders are left out. `counted` sees whatever is unpacked.
+    """Yield the members in order, except directories. `wrap_stream` lets the caller count decompressed bytes.
 
     Raises
     ------
-    Damaged
-        What follows the members that were given cannot be had.
+    CorruptStreamError
+        The rest of the archive is unreadable.
     """
     try:
-        listed = zipfile.ZipFile(_Careful(file)).infolist()
+        entries = zipfile.ZipFile(_Careful(file)).infolist()
     except (zipfile.BadZipFile, OSError, ValueError, NotImplementedError, struct.error):
         file.seek(0)
         yield from _one_after_the_other(Stream(iter(lambda: file.read(PART), b"")), counted)
         raise Damaged(_NO_LIST) from None
-    for info in listed:
+    for info in entries:
         if info.filename.endswith("/"):
             continue
         name = info.filename if "/" in info.filename else info.filename.replace("\\", "/")
@@ -61,70 +61,73 @@ def zip_members(file: BinaryIO, counted: Callable[[Stream], Stream]) -> Members:
 
 
 def _listed(file: BinaryIO, info: zipfile.ZipInfo) -> Iterator[bytes]:
-    """Gives what a member of the list holds."""
+    """Yield the decompressed content of a central directory entry."""
     if not 0 <= info.header_offset < _FARTHEST:
         raise Damaged("it is damaged")
     file.seek(info.header_offset)
     head = file.read(_HEADER.size)
     if len(head) < _HEADER.size or head[:4] != _MAGIC:
         raise Damaged("it is damaged")
-    *_, name, extra = _HEADER.unpack(head)
-    packed = Stream(_from(file, info.header_offset + _HEADER.size + name + extra, info.compress_size))
-    yield from _checked(IN_ZIP[info.compress_type](packed), info.CRC)
+    *_, name_size, extra_size = _HEADER.unpack(head)
+    compressed = Stream(
+        _from(file, info.header_offset + _HEADER.size + name_size + extra_size, info.compress_size)
+    )
+    yield from _checked(IN_ZIP[info.compress_type](compressed), info.CRC)
 
 
 def _from(file: BinaryIO, at: int, size: int) -> Iterator[bytes]:
     while size > 0:
         file.seek(at)
-        part = file.read(min(size, PART))
-        if not part:
+        chunk = file.read(min(size, PART))
+        if not chunk:
             raise Damaged(CUT)
-        yield part
-        at = at + len(part)
-        size = size - len(part)
+        yield chunk
+        at = at + len(chunk)
+        size = size - len(chunk)
 
 
 def _checked(parts: Iterator[bytes], expected: int) -> Iterator[bytes]:
-    found = 0
-    for part in parts:
-        found = zlib.crc32(part, found)
-        yield part
-    if found != expected:
+    crc = 0
+    for chunk in parts:
+        crc = zlib.crc32(chunk, crc)
+        yield chunk
+    if crc != expected:
         raise Damaged("its checksum does not match")
 
 
 def _one_after_the_other(source: Stream, counted: Callable[[Stream], Stream]) -> Members:
-    """Gives members by the headers before each, as far as these say where it ends."""
+    """Yield members from their local headers, for as long as the end of each can be determined."""
     while source.peek(4) == _MAGIC:
         head = source.take(_HEADER.size)
         if len(head) < _HEADER.size:
             return
-        _, _, flags, method, _, _, _, packed, _, name_size, extra_size = _HEADER.unpack(head)
+        _, _, flags, method, _, _, _, compressed_size, _, name_size, extra_size = _HEADER.unpack(head)
         name = source.take(name_size).decode("utf-8" if flags & 0x800 else "cp437", "replace")
         extra = source.take(extra_size)
-        sized_after = bool(flags & 8)
-        if packed == 0xFFFFFFFF and extra[:2] == b"\x01\x00" and len(extra) >= 20:
-            packed = struct.unpack_from("<Q", extra, 12)[0]
-        if flags & 1 or method not in IN_ZIP or (sized_after and method != 8):
-            why = ENCRYPTED if flags & 1 else _unknown(method)
-            if sized_after:
-                raise Damaged(f"{_NO_LIST}, and {name} {why}")
-            yield Member(name, None, why)
-            for _ in source.parts(packed):
+        has_data_descriptor = bool(flags & 8)
+        if compressed_size == 0xFFFFFFFF and extra[:2] == b"\x01\x00" and len(extra) >= 20:
+            compressed_size = struct.unpack_from("<Q", extra, 12)[0]
+        if flags & 1 or method not in IN_ZIP or (has_data_descriptor and method != 8):
+            reason = ENCRYPTED if flags & 1 else _unknown(method)
+            if has_data_descriptor:
+                raise Damaged(f"{_NO_LIST}, and {name} {reason}")
+            yield Member(name, None, reason)
+            for _ in source.parts(compressed_size):
                 pass
             continue
-        if name.endswith("/") and not packed and not sized_after:
+        if name.endswith("/") and not compressed_size and not has_data_descriptor:
             continue
-        inner = source if sized_after else Stream(source.exactly(packed))
+        inner = source if has_data_descriptor else Stream(source.exactly(compressed_size))
         stream = counted(Stream(IN_ZIP[method](inner)))
         yield Member(name, stream)
         for _ in stream.parts():
             pass
         if stream.damage:
             return
-        if sized_after:  # 12 to 24 bytes: a mark, a checksum, two sizes
+        if has_data_descriptor:  # 12 to 24 bytes: signature, CRC and two sizes.
             after = source.peek(28)
-            end = min((at for mark in _NEXT if (at := after.find(mark)) >= 0), default=len(after))
+            positions = [after.find(signature) for signature in _NEXT]
+            end = min((position for position in positions if position >= 0), default=len(after))
             source.take(end)
 
 
@@ -133,7 +136,7 @@ def _unknown(method: int) -> str:
 
 
 class _Careful:
-    """A file of which no more is read at once than a list of members may have."""
+    """A file wrapper that stops `zipfile` from reading an oversized central directory into memory."""
 
     def __init__(self, file: BinaryIO) -> None:
         self._file = file

@@ -183,7 +183,7 @@ def _parse_resources(content: str, file: str) -> list[_Resource]:
     except InputError as error:
         raise without_values(error, 0) from None
     if not documents or not all(
-        isinstance(one, Map) and one.keys() >= {"metadata", "spec"} for one in documents
+        isinstance(document, Map) and document.keys() >= {"metadata", "spec"} for document in documents
     ):
         raise InputError.single(file, "is not a complete list of Talos or Omni resources")
     return [_Resource(document, file, document.places["metadata"][0]) for document in documents]
@@ -241,7 +241,9 @@ def _omni_export(folder: _Folder, names: dict[str, str]) -> Export:
             record = _with_status(record, state="unknown", reason="disconnected from Omni")
         if record:
             export.records.append(record)
-    expected = {one.identity for one in (*folder.of("clustermachines"), *folder.of("clustermachinestatuses"))}
+    expected = {
+        machine.identity for machine in (*folder.of("clustermachines"), *folder.of("clustermachinestatuses"))
+    }
     if expected - connected.keys() or "machinestatuses" in folder.errors:
         detail = f"{folder.path}: the status of some machines is missing"
         export.reads.append(Coverage("OmniMachine", Outcome.FAILED, source=folder.path, detail=detail))

@@ -128,12 +128,12 @@ def _described_object(block: str, file: str, line: int) -> Record | None:
 
 def _fields(block: str) -> Row:
     """Split ``Key: value`` lines. Indented lines belong to the key above them."""
-    found: Row = {}
+    fields: Row = {}
     for entry in re.split(r"\n(?=\S)", block):
         first, _, rest = entry.partition("\n")
         key, _, value = first.partition(":")
-        found.setdefault(key, printed_value(f"{value.strip()}\n{textwrap.dedent(rest)}".strip()))
-    return found
+        fields.setdefault(key, printed_value(f"{value.strip()}\n{textwrap.dedent(rest)}".strip()))
+    return fields
 
 
 def _section(fields: Row, key: str) -> Row:

@@ -130,9 +130,9 @@ def _read_list(document: dict[str, Any], piece: str, export: Export, offset: int
     file = export.file
     link = _SELF_LINK.fullmatch(text(dig(document, "metadata", "selfLink")))
     item_kind = text(document.get("kind")).removesuffix("List")
-    named_kind = (
-        "" if "kind" in document else kind_of_resource(link["resource"]) if link else kind_of_file(file)
-    )
+    named_kind = ""
+    if "kind" not in document:
+        named_kind = kind_of_resource(link["resource"]) if link else kind_of_file(file)
     listing = Listing(file, scope=(link["namespace"] or "") if link else None, typed=bool(item_kind))
     items = mappings(document["items"])
     invalid = items != (document["items"] or [])

@@ -44,7 +44,7 @@ class Listing:
 
 @dataclass
 class Export:
-    """What a file contains. `reads` is the coverage that needs no inference, and `errors` is its damage.
+    """The parsed content of a file. `reads` is the coverage that needs no inference; `errors` lists parse failures.
 
     `truncated` means that the file ends early, although every list in it is whole.
     """

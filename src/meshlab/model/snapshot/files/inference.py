@@ -37,7 +37,7 @@ def snapshot_of(exports: Iterable[Export], name: str = "") -> Snapshot:
 def infer_coverage(records: Iterable[Record], damaged: Mapping[str, str] | None = None) -> list[Coverage]:
     """Infer the coverage of records that were parsed elsewhere. `damaged` maps file names to their damage.
 
-    Prefer `snapshot_of`, which also knows about empty lists, saved errors and continue tokens.
+    Prefer `snapshot_from_exports`, which also knows about empty lists, saved errors and continue tokens.
     """
     records = list(records)
     damaged = damaged or {}
@@ -45,11 +45,11 @@ def infer_coverage(records: Iterable[Record], damaged: Mapping[str, str] | None 
     for record in records:
         by_file.setdefault(record.file, []).append(record)
     exports = []
-    for file, own in by_file.items():
+    for file, file_records in by_file.items():
         export = Export(file)
-        export.add_unlisted(own)
+        export.add_unlisted(file_records)
         if file in damaged:
-            export.add_error(InputError.single(file, damaged[file]), (record.kind for record in own))
+            export.add_error(InputError.single(file, damaged[file]), (record.kind for record in file_records))
         exports.append(export)
     return _coverage(exports, records)
 
@@ -66,16 +66,18 @@ def _without_repeated_events(records: list[Record]) -> list[Record]:
 def _coverage(exports: Sequence[Export], records: Sequence[Record]) -> list[Coverage]:
     live = [record for record in records if record.live]
     listings = [listing for export in exports for listing in export.listings]
-    listings = _with_folder_scopes([one for one in listings if one.kinds & KUBERNETES_KINDS.keys()])
+    listings = _with_folder_scopes(
+        [listing for listing in listings if listing.kinds & KUBERNETES_KINDS.keys()]
+    )
     inferred = [read for listing in listings for read in _listing_coverage(listing, listings)]
     if not any(export.errors or export.truncated for export in exports):
         inferred += _complete_dumps(listings)
     inferred += _all_listed_namespaces(inferred, live)
     inferred = _without_contradictions(inferred, live)
 
-    stated = [read for export in exports for read in export.reads]
-    failed = {(read.kind, read.source) for read in stated if read.outcome == Outcome.FAILED}
-    reads = stated + [read for read in inferred if (read.kind, read.source) not in failed]
+    explicit = [read for export in exports for read in export.reads]
+    failed = {(read.kind, read.source) for read in explicit if read.outcome == Outcome.FAILED}
+    reads = explicit + [read for read in inferred if (read.kind, read.source) not in failed]
     # A saved snapshot can lack a kind that another file supplies.
     supplied = {(read.kind, read.scope) for read in reads if read.complete}
     reads = [
@@ -186,7 +188,11 @@ def _without_contradictions(reads: list[Coverage], live: Sequence[Record]) -> li
     nodes = {record.name for record in live if record.kind == "Node"}
     missing_nodes = {pod.node for pod in pods if pod.node and pod.health.state == "up"} - nodes
     with_pods = _namespaces(pods)
-    running = (one for one in live if one.kind in _CONTROLLERS and replica_counts(one.kind, one.data)[0])
+    running = (
+        record
+        for record in live
+        if record.kind in _CONTROLLERS and replica_counts(record.kind, record.data)[0]
+    )
     missing_pods = _namespaces(running) - with_pods
     # `kubectl describe nodes` lists the pods of the described nodes only.
     described = {pod.node for pod in pods if pod.detail == Detail.REQUESTS}
@@ -195,18 +201,18 @@ def _without_contradictions(reads: list[Coverage], live: Sequence[Record]) -> li
         partial_files = {pod.file for pod in pods} - {
             pod.file for pod in pods if pod.detail != Detail.REQUESTS
         }
-    kept = []
+    consistent = []
     for read in reads:
         if read.kind == "Node" and missing_nodes:
             detail = f"pods run on nodes that the files do not list, such as {min(missing_nodes)}"
-            kept.append(replace(read, outcome=Outcome.ABSENT, detail=detail))
+            consistent.append(replace(read, outcome=Outcome.ABSENT, detail=detail))
         elif read.kind == "Pod" and (read.source in partial_files or read.scope in missing_pods):
             continue
         elif read.kind == "Pod" and missing_pods and not read.scope:
-            kept += [replace(read, scope=scope, detail="") for scope in sorted(with_pods)]
+            consistent += [replace(read, scope=scope, detail="") for scope in sorted(with_pods)]
         else:
-            kept.append(read)
-    return kept
+            consistent.append(read)
+    return consistent
 
 
 def _absent_kinds(reads: Sequence[Coverage], records: Sequence[Record]) -> Iterator[Coverage]:

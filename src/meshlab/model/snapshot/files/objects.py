@@ -85,15 +85,15 @@ def kind_by_shape(data: dict[str, Any]) -> str:
 def _kept_spec(record: Record) -> dict[str, Any]:
     resource = record.api_group, record.kind
     spec = mapping(record.get("spec"))
-    kept = {key: value for key, value in spec.items() if key in _KEPT_SPEC_FIELDS.get(resource, ())}
+    retained = {key: value for key, value in spec.items() if key in _KEPT_SPEC_FIELDS.get(resource, ())}
     if resource == _FLUX_KUSTOMIZATION and spec.get("patches"):
-        kept["patches"] = True
+        retained["patches"] = True
     elif resource == ("argoproj.io", "Application"):
-        kept["destination"] = {"namespace": text(dig(spec, "destination", "namespace"))}
+        retained["destination"] = {"namespace": text(dig(spec, "destination", "namespace"))}
         if "source" in spec:
-            kept["source"] = {"path": text(dig(spec, "source", "path"))}
-        kept["sources"] = [{"path": text(source.get("path"))} for source in mappings(spec.get("sources"))]
-    return kept
+            retained["source"] = {"path": text(dig(spec, "source", "path"))}
+        retained["sources"] = [{"path": text(source.get("path"))} for source in mappings(spec.get("sources"))]
+    return retained
 
 
 def _reduce_custom_resource(record: Record) -> dict[str, Any]:

@@ -226,11 +226,11 @@ def without_logs(stream: Stream) -> Iterator[bytes]:
 
 
 def _only_name(names: set[str], path: str) -> str:
-    stated = sorted(names - {""})
-    if len(stated) > 1:
-        message = f"the files are from different clusters: {', '.join(stated)}"
+    cluster_names = sorted(names - {""})
+    if len(cluster_names) > 1:
+        message = f"the files are from different clusters: {', '.join(cluster_names)}"
         raise InputError.single(path, message, "read one cluster at a time")
-    return stated[0] if stated else ""
+    return cluster_names[0] if cluster_names else ""
 
 
 def _require_evidence(exports: list[Export], path: str) -> None:

@@ -28,13 +28,13 @@ _UNPACKED_SIZE_FACTOR = 64
 
 def is_archive(head: bytes) -> bool:
     """Return whether a file with these first 512 bytes is an archive or is compressed."""
-    return head.startswith((*BEGINNINGS, *(packing.magic for packing in PACKINGS))) or is_tar(head)
+    return head.startswith((*BEGINNINGS, *(compression.magic for compression in PACKINGS))) or is_tar(head)
 
 
 class Walk:
-    """Yields each plain file as a `Member`, whose stream is valid until the next one is requested.
+    """Yields each plain file as an `ArchiveMember`, whose stream is valid until the next one is requested.
 
-    A member without a stream says why it cannot be read. Exceeding the limits raises `InputError`.
+    An unreadable member has a `skip_reason` instead of a stream. Exceeding the limits raises `InputError`.
     """
 
     def __init__(self, path: Path) -> None:
@@ -70,7 +70,9 @@ class Walk:
 
     def _unpack(self, name: str, stream: Stream, layers: int) -> Members:
         head = stream.peek(BLOCK)
-        packing = next((packing for packing in PACKINGS if head.startswith(packing.magic)), None)
+        compression = next(
+            (compression for compression in PACKINGS if head.startswith(compression.magic)), None
+        )
         if head.startswith(AGE_HEADER):
             yield Member(
                 name, None, "is encrypted; decrypt it with `age`, or run `talosctl support --no-encryption`"
@@ -80,8 +82,8 @@ class Walk:
             yield Member(name, stream)
         elif layers == _MAX_LAYERS:
             yield Member(name, None, f"is nested too deeply; {BY_HAND}")
-        elif packing:
-            yield from self._unpack(name, self._counted(Stream(packing.unpack(stream))), layers + 1)
+        elif compression:
+            yield from self._unpack(name, self._counted(Stream(compression.unpack(stream))), layers + 1)
         elif not head.startswith(BEGINNINGS):
             yield from self._archive(name, tar_members(stream), layers)
         elif layers == 0 and Path(name).is_file():
