@@ -77,7 +77,10 @@ class Lab:
         path = self.needs[name]["install_disk"]
         if any(disk.system for disk in disks):
             return list(disks)
-        return [layout.after_installation(d) if path in (d.path, *d.symlinks) else d for d in disks]
+        return [
+            layout.after_installation(device) if path in (device.path, *device.symlinks) else device
+            for device in disks
+        ]
 
     def inventory(self) -> str:
         """Describe every disk, its contents and what the scenarios do to it."""
@@ -85,12 +88,16 @@ class Lab:
         for machine in self.machines:
             lines.append(f"{machine.name} at {machine.address}")
             selectors = [
-                layout.SELECTORS[v["disk_match"]][1] for v in self.needs[machine.name]["user_volumes"]
+                layout.SELECTORS[volume["disk_match"]][1]
+                for volume in self.needs[machine.name]["user_volumes"]
             ]
-            for disk, later in zip(self.disks[machine.name], self._installed(machine.name), strict=True):
+            for disk, installed in zip(self.disks[machine.name], self._installed(machine.name), strict=True):
                 reused = any(label.startswith("u-") for label in disk.contents)
-                used = reused or any(matches(later) for matches in selectors)
-                effect = "WIPED" if later.system else "may get volumes" if used else "not used"
+                used = reused or any(matches(installed) for matches in selectors)
+                if installed.system:
+                    effect = "WIPED"
+                else:
+                    effect = "may get volumes" if used else "not used"
                 contents = "unknown contents" if disk.signature is None else ", ".join(disk.contents)
                 lines.append(f"  {effect}: {disk}: {contents or 'empty'}")
         return "\n".join(lines)
@@ -174,9 +181,9 @@ class Lab:
         """Wait for a user volume to reach a phase, or to be ``absent``, and return its status."""
 
         def status(client: TalosClient) -> Any:
-            statuses = {one.id: one.data for one in client.list(VOLUME_STATUS)}
-            found = statuses.get(f"u-{name}", {"phase": "absent"})
-            return found["phase"] == phase and found
+            statuses = {resource.id: resource.data for resource in client.list(VOLUME_STATUS)}
+            volume_status = statuses.get(f"u-{name}", {"phase": "absent"})
+            return volume_status["phase"] == phase and volume_status
 
         return dict(self.ask(machine, status, f"volume {name} to be {phase}"))
 
@@ -211,12 +218,12 @@ class Lab:
 
     def _etcd(self, machine: Machine, method: str, key: str) -> bytes:
         with opened(self.target, self.live.topology.name) as context:
-            authority = context.connections.talos_secrets.etcd
-        own = pki.issue(authority, usage="client", common_name="meshlab-test", lifetime=timedelta(hours=1))
+            ca = context.connections.talos_secrets.etcd
+        client_pair = pki.issue(ca, usage="client", common_name="meshlab-test", lifetime=timedelta(hours=1))
         credentials = grpc.ssl_channel_credentials(
-            authority.certificate.encode(),
-            pki.standard_key_pem(own.key).reveal_bytes(),
-            own.certificate.encode(),
+            ca.certificate.encode(),
+            pki.standard_key_pem(client_pair.key).reveal_bytes(),
+            client_pair.certificate.encode(),
         )
         options = [("grpc.ssl_target_name_override", machine.address), ("grpc.enable_http_proxy", 0)]
         # The key is field 1 of both PutRequest and RangeRequest.
@@ -243,8 +250,8 @@ class Lab:
 
 
 def _command(*arguments: object) -> str:
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, "-m", "meshlab", *map(str, arguments)], capture_output=True, text=True, check=False
     )
-    assert done.returncode == 0, done.stderr or done.stdout
-    return done.stdout
+    assert process.returncode == 0, process.stderr or process.stdout
+    return process.stdout

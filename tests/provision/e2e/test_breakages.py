@@ -1,8 +1,8 @@
-"""Every runbook on a cluster that was broken that way first, and every plan of day two, directly and through Omni.
+"""Break an emulated cluster and repair it with each runbook and maintenance plan, directly and through Omni.
 
-The runner of each plan is killed once for each step, between its effect and its record; `make crash-matrix` kills it
-at all five moments around an effect, in bad weather. A step that only looks is killed once. After each story the
-cluster is as its spec says again, and nobody was asked.
+The runner is killed once per step, between the effect and its journal record. `make crash-matrix` kills it at
+all five points around an effect, with random API faults; read-only steps are still killed once. After each test
+the cluster must match its spec again, without manual action.
 """
 
 from __future__ import annotations
@@ -52,12 +52,12 @@ pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly, pytes
 PODS = ["vault-0", "vault-1", "vault-2"]
 APPLY = Asked()
 DIRECTLY = pytest.mark.parametrize("running", ["direct"], indirect=True, scope="module")
-"""Through Omni nobody does that to a machine."""
+"""For faults that cannot be injected through Omni."""
 
 
 @dataclass
 class Day:
-    """A cluster that runs, and the spec that it is to follow now."""
+    """A running emulated cluster and its current spec."""
 
     spec: Topology
     target: Target
@@ -73,10 +73,12 @@ class Day:
 
     @contextmanager
     def weather(self) -> Iterator[None]:
-        """Bad while the tool works, where the whole matrix is asked for; whoever breaks things has it fair."""
+        """Inject random API faults during the block, but only when the full crash matrix is selected."""
         control = Control.of(self.target.directory)
-        story = os.environ["PYTEST_CURRENT_TEST"]
-        control.call("/fault", {"fault": "weather", "seed": crc32(story.encode()) if WHOLE_MATRIX else None})
+        test_name = os.environ["PYTEST_CURRENT_TEST"]
+        control.call(
+            "/fault", {"fault": "weather", "seed": crc32(test_name.encode()) if WHOLE_MATRIX else None}
+        )
         try:
             yield
         finally:
@@ -85,20 +87,19 @@ class Day:
     def end_instance(self, name: str) -> None:
         with self.by_hand() as context:
             ec2 = context.connections.aws.client("ec2")
-            gone = living(context)[self.spec.machine(name).address]
-            ec2.modify_instance_attribute(InstanceId=gone, DisableApiTermination={"Value": False})
-            ec2.terminate_instances(InstanceIds=[gone])
-            ec2.get_waiter("instance_terminated").wait(InstanceIds=[gone], WaiterConfig={"Delay": 1})
+            instance_id = living(context)[self.spec.machine(name).address]
+            ec2.modify_instance_attribute(InstanceId=instance_id, DisableApiTermination={"Value": False})
+            ec2.terminate_instances(InstanceIds=[instance_id])
+            ec2.get_waiter("instance_terminated").wait(InstanceIds=[instance_id], WaiterConfig={"Delay": 1})
 
     def shows(self, step: str) -> None:
-        """Waits until `drift` names a step."""
         until(
-            lambda: step in [one.step for one in drift(self.spec, self.target).differences],
+            lambda: step in [item.step for item in drift(self.spec, self.target).differences],
             f"a drift of {step}",
         )
 
     def do(self, asked: Asked = APPLY) -> Attached:
-        """Gives a command. In bad weather the guard may not hear of a voter, and refuses: then nothing was begun."""
+        """Run a request. API faults can hide a voter and make the guard refuse to start, so that is retried."""
         for _ in range(3 if WHOLE_MATRIX else 0):
             try:
                 return self._carry(asked)
@@ -107,53 +108,57 @@ class Day:
         return self._carry(asked)
 
     def _carry(self, asked: Asked) -> Attached:
-        """Gives a command, as soon as there is a plan for it, and again after each death of its runner."""
+        """Wait until the request can be planned, then run it, resuming whenever the runner is killed."""
         refusals: list[MeshlabError] = []
         plans: list[Plan] = []
-        ask = partial(asked.plan, self.spec, self.target)
+        make_plan = partial(asked.plan, self.spec, self.target)
 
-        def plannable() -> bool:
+        def try_plan() -> bool:
             try:
-                plans.append(ask())
-            except (CannotPlan, LiveError) as error:  # a group takes a moment to see what it has lost
+                plans.append(make_plan())
+            except (CannotPlan, LiveError) as error:  # Raft takes a moment to notice lost members
                 refusals[:] = [error]
             return bool(plans)
 
         try:
             with self.weather():
-                until(plannable, "a plan")
+                until(try_plan, "a plan")
         except AssertionError:
             raise refusals[0] from None
-        marks = Path(tempfile.mkdtemp(dir=self.target.directory.parent))
-        spared = spare_the_waits(plans[0], marks)
+        kill_markers = Path(tempfile.mkdtemp(dir=self.target.directory.parent))
+        spared = spare_the_waits(plans[0], kill_markers)
         with self.weather(), pytest.MonkeyPatch.context() as patched:
             patched.setenv("MESHLAB_TEST_KILL_EACH", MOMENTS)
-            patched.setenv("MESHLAB_TEST_KILL_MARK", str(marks))
-            run = carried_through_kills(plans[0], self.spec, self.target, self.runner, marks, ask)
-        kills = len(list(marks.iterdir())) - spared
+            patched.setenv("MESHLAB_TEST_KILL_MARK", str(kill_markers))
+            run = carried_through_kills(
+                plans[0], self.spec, self.target, self.runner, kill_markers, make_plan
+            )
+        kills = len(list(kill_markers.iterdir())) - spared
         print(f"{kills} kills in {run.plan.name} ({self.target.mode or 'direct'})")
         return run
 
     def whole(self) -> None:
-        """Insists that nothing differs from the spec, and that there is one instance for each master."""
-        looks: list[Drift] = []
+        """Assert that there is no drift, and exactly one instance per control-plane node."""
+        reports: list[Drift] = []
         with suppress(AssertionError):
-            until(lambda: looks.append(drift(self.spec, self.target)) or not looks[-1], "no drift")
-        assert not looks[-1], looks[-1]
+            until(lambda: reports.append(drift(self.spec, self.target)) or not reports[-1], "no drift")
+        assert not reports[-1], reports[-1]
         with self.by_hand() as context:
-            instances = [one for one in ours(context, "instance") if one.state != "terminated"]
+            instances = [item for item in ours(context, "instance") if item.state != "terminated"]
         assert len(instances) == len(self.spec.control_plane)
 
 
 def with_masters(spec: Topology, *names: str) -> Topology:
-    """Gives the spec with these masters beside the first three."""
+    """Return the spec with its first three control-plane nodes plus these."""
     first = spec.control_plane[:3]
-    gone = {master.name for master in spec.control_plane[3:]}
-    spec = replace(spec, components=tuple(one for one in spec.components if one.name not in gone))
+    removed = {node.name for node in spec.control_plane[3:]}
+    spec = replace(spec, components=tuple(item for item in spec.components if item.name not in removed))
     for name in names:
-        like = first[int(name[-1]) - 4]
-        spec = spec.with_component(replace(like, name=name, address=f"{like.address}1", elastic_ip=False))
-    voters = (*(master.name for master in first), *names)
+        template = first[int(name[-1]) - 4]
+        spec = spec.with_component(
+            replace(template, name=name, address=f"{template.address}1", elastic_ip=False)
+        )
+    voters = (*(node.name for node in first), *names)
     for name, field in (("etcd", "voters"), ("control-plane-firewall", "machines")):
         spec = spec.with_component(replace(spec[name], **{field: voters}))
     return spec
@@ -161,7 +166,7 @@ def with_masters(spec: Topology, *names: str) -> Topology:
 
 @pytest.fixture(scope="module", params=["direct", "omni"])
 def running(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Day]:
-    """With the Talos before the newest one, and a worker that holds nobody's data."""
+    """A cluster on the previous Talos patch release, with an extra worker that hosts no workload."""
     folder = tmp_path_factory.mktemp(request.param)
     path = Path(moved_reference(folder).origin)
     text = path.read_text().replace("v1.13.9", "v1.13.8")
@@ -171,14 +176,17 @@ def running(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     )
     spec = load(path)
     possible = folder / "possible.yaml"
-    possible.write_text(
-        dump(with_masters(spec, "master-4", "master-5"))
-    )  # the embedded cloud boots no others
-    day = Day(spec, lifecycle.up(possible, state=folder / "state", mode=request.param))
+    # The emulated cloud can boot only the machines in its spec.
+    possible.write_text(dump(with_masters(spec, "master-4", "master-5")))
+    cluster_harness = Day(spec, lifecycle.up(possible, state=folder / "state", mode=request.param))
     try:
-        run = start(APPLY.plan(day.spec, day.target), day.spec, day.target)
+        run = start(
+            APPLY.plan(cluster_harness.spec, cluster_harness.target),
+            cluster_harness.spec,
+            cluster_harness.target,
+        )
         assert run.wait() is Outcome.DONE, run.text
-        yield day
+        yield cluster_harness
     finally:
         lifecycle.down(folder / "state")
 
@@ -228,9 +236,9 @@ def test_a_chain_node_loses_its_disk(day: Day) -> None:
 def test_a_master_is_stopped_at_the_console(day: Day) -> None:
     with day.by_hand() as context:
         ec2 = context.connections.aws.client("ec2")
-        own = [living(context)[day.spec.machine("master-1").address]]
-        ec2.stop_instances(InstanceIds=own)
-        ec2.get_waiter("instance_stopped").wait(InstanceIds=own, WaiterConfig={"Delay": 1})
+        instance_ids = [living(context)[day.spec.machine("master-1").address]]
+        ec2.stop_instances(InstanceIds=instance_ids)
+        ec2.get_waiter("instance_stopped").wait(InstanceIds=instance_ids, WaiterConfig={"Delay": 1})
     day.do()
     day.whole()
 
@@ -264,10 +272,10 @@ def test_a_chains_statefulset_is_scaled_down_and_another_deleted(day: Day) -> No
             body={"spec": {"replicas": 0}},
             content_type=kind,
         )
-        told = [
-            one.text for one in drift(day.spec, day.target).differences if "solana-statefulset" in one.step
+        messages = [
+            item.text for item in drift(day.spec, day.target).differences if "solana-statefulset" in item.step
         ]
-        assert "by kubectl at 20" in told[0]
+        assert "by kubectl at 20" in messages[0]
         context.connections.kubernetes.delete("apps/v1", "StatefulSet", "tron", "chains")
     day.shows("kubernetes/tron-statefulset")
     day.do()
@@ -282,20 +290,20 @@ def test_a_node_is_deleted(day: Day) -> None:
 
 
 def test_a_masters_disk_is_nearly_full(day: Day) -> None:
-    master = day.spec.machine("master-2")
+    node = day.spec.machine("master-2")
     filler = day.target.directory / "machines/master-2/EPHEMERAL/filler"
-    with filler.open("wb") as holes:
-        holes.truncate(int(master.disks[0].size * 0.8))
-    room = Asked(make_room="master-2")
+    with filler.open("wb") as sparse_file:
+        sparse_file.truncate(int(node.disks[0].size * 0.8))
+    wipe_request = Asked(make_room="master-2")
     if day.target.mode == "omni":
         with pytest.raises(CannotPlan, match="--retire master-2"):
-            room.plan(day.spec, day.target)
+            wipe_request.plan(day.spec, day.target)
         filler.unlink()
         return
-    day.do(room)
+    day.do(wipe_request)
     assert not filler.exists()
     with pytest.raises(CannotPlan, match="fullest volume on master-2"):
-        room.plan(day.spec, day.target)
+        wipe_request.plan(day.spec, day.target)
     day.whole()
 
 
@@ -311,9 +319,9 @@ def test_two_clocks_are_off(day: Day) -> None:
 
 
 def test_a_masters_disk_is_made_larger(day: Day) -> None:
-    master = day.spec.machine("master-2")
-    larger = replace(master.disks[0], size=2 * master.disks[0].size)
-    day.spec = day.spec.with_component(replace(master, disks=(larger,)))
+    node = day.spec.machine("master-2")
+    larger = replace(node.disks[0], size=2 * node.disks[0].size)
+    day.spec = day.spec.with_component(replace(node, disks=(larger,)))
     day.do()
     day.whole()
 
@@ -325,34 +333,34 @@ def test_etcd_is_full(day: Day) -> None:
 
 
 def test_what_vault_held_is_deleted(day: Day) -> None:
-    def policies(change: Callable[[Any], object] = lambda _: None) -> Any:
+    def list_policies(change: Callable[[Any], object] = lambda _: None) -> Any:
         with day.by_hand() as context, active(context, PODS) as client:
             change(client)
             return client.policies()
 
-    policies(lambda client: client.write_policy("kept", 'path "a" { capabilities = ["read"] }'))
-    copy = day.do(Asked(save="vault")).results()["vault/save"]["copy"]
-    assert "kept" not in policies(lambda client: client.answer("DELETE", "sys/policies/acl/kept"))
-    day.do(Asked(recover="vault", snapshot=Path(str(copy))))
-    assert "kept" in policies()
+    list_policies(lambda client: client.write_policy("kept", 'path "a" { capabilities = ["read"] }'))
+    snapshot_name = day.do(Asked(save="vault")).results()["vault/save"]["copy"]
+    assert "kept" not in list_policies(lambda client: client.answer("DELETE", "sys/policies/acl/kept"))
+    day.do(Asked(recover="vault", snapshot=Path(str(snapshot_name))))
+    assert "kept" in list_policies()
     day.whole()
 
 
 def test_a_share_of_vault_was_seen(day: Day) -> None:
     day.do(Asked(rekey="2/4"))
-    day.do(Asked(reboot=("master-1",)))  # the new shares open it
+    day.do(Asked(reboot=("master-1",)))  # proves that the new shares unseal Vault
     day.whole()
 
 
 def test_ethereums_secret_was_seen(day: Day) -> None:
-    def seen() -> tuple[object, object]:
+    def read_secret_and_pod_uid() -> tuple[object, object]:
         with day.by_hand() as context:
             get = partial(context.connections.kubernetes.get, "v1", namespace="chains")
             return get("Secret", "ethereum-jwt")["data"], get("Pod", "ethereum-0")["metadata"]["uid"]
 
-    before = seen()
+    before = read_secret_and_pod_uid()
     day.do(Asked(rotate_jwt=True))
-    assert all(then != now for then, now in zip(before, seen(), strict=True))
+    assert all(then != now for then, now in zip(before, read_secret_and_pod_uid(), strict=True))
     day.whole()
 
 
@@ -368,7 +376,9 @@ def test_a_worker_is_another_machine_now(day: Day) -> None:
 @DIRECTLY
 def test_a_master_is_removed_from_etcd_while_it_runs(day: Day) -> None:
     with day.by_hand() as context, context.connections.talos(day.spec.machine("master-1").address) as client:
-        (member,) = [one for one in client.etcd_member_list(query_local=True) if one.hostname == "master-2"]
+        (member,) = [
+            item for item in client.etcd_member_list(query_local=True) if item.hostname == "master-2"
+        ]
         client.etcd_remove_member(member.id)
     day.shows("talos/etcd-voters")
     day.do(Asked(mend_members=True))
@@ -386,22 +396,22 @@ def test_three_masters_become_five_and_three_again_although_one_is_lost(day: Day
     day.spec = with_masters(day.spec)
     day.do()
     day.whole()
-    with situation_of(day.spec, day.target) as now:
-        assert now.etcd is not None and (len(now.etcd.voters), now.etcd.strangers) == (3, ())
+    with situation_of(day.spec, day.target) as observed:
+        assert observed.etcd is not None and (len(observed.etcd.voters), observed.etcd.strangers) == (3, ())
 
 
 def test_a_worker_leaves(day: Day) -> None:
     day.do(Asked(retire=("worker-4",)))
     day.spec = replace(
-        day.spec, components=tuple(one for one in day.spec.components if one.name != "worker-4")
+        day.spec, components=tuple(item for item in day.spec.components if item.name != "worker-4")
     )
     day.do()
     day.whole()
 
 
-@pytest.mark.parametrize("of", ["talos", "kubernetes"])
-def test_credentials_got_into_wrong_hands(day: Day, of: Any) -> None:
-    day.do(Asked(rotate_ca=of))
+@pytest.mark.parametrize("component", ["talos", "kubernetes"])
+def test_credentials_got_into_wrong_hands(day: Day, component: Any) -> None:
+    day.do(Asked(rotate_ca=component))
     day.whole()
 
 
@@ -414,12 +424,14 @@ def test_an_upgrade(day: Day, software: Any, version: str) -> None:
     day.whole()
 
 
-@pytest.mark.parametrize("by", ["survivor", "snapshot"])
-def test_two_masters_are_gone_for_good(day: Day, by: str) -> None:
+@pytest.mark.parametrize("source", ["survivor", "snapshot"])
+def test_two_masters_are_gone_for_good(day: Day, source: str) -> None:
     lost = Asked(recover="etcd", lost=("master-2", "master-3"))
-    if by == "snapshot":
-        (copy,) = [one["copy"] for one in day.do(Asked(save="etcd")).results().values() if "copy" in one]
-        lost = replace(lost, snapshot=Path(str(copy)))
+    if source == "snapshot":
+        (snapshot_name,) = [
+            item["copy"] for item in day.do(Asked(save="etcd")).results().values() if "copy" in item
+        ]
+        lost = replace(lost, snapshot=Path(str(snapshot_name)))
     if day.target.mode == "omni":
         with pytest.raises(CannotPlan, match="bootstrapSpec"):
             lost.plan(day.spec, day.target)
@@ -429,11 +441,11 @@ def test_two_masters_are_gone_for_good(day: Day, by: str) -> None:
     day.do(lost)
     waiting = start(APPLY.plan(day.spec, day.target), day.spec, day.target)
 
-    def two_empty_pods() -> bool:
-        with situation_of(day.spec, day.target) as now:
-            return sorted(now.vault(PODS).values()) == ["empty", "empty", "has data"]
+    def has_two_empty_pods() -> bool:
+        with situation_of(day.spec, day.target) as observed:
+            return sorted(observed.vault(PODS).values()) == ["empty", "empty", "has data"]
 
-    until(two_empty_pods, "new masters")
+    until(has_two_empty_pods, "new masters")
     waiting.end()
     day.do(Asked(recover="vault"))
     day.do()
@@ -441,5 +453,5 @@ def test_two_masters_are_gone_for_good(day: Day, by: str) -> None:
 
 
 def test_destroy_leaves_nothing(day: Day) -> None:
-    gone = day.do(Asked(destroy=True))
-    assert gone.results()["verify/nothing-left"]["holds"] is True
+    run = day.do(Asked(destroy=True))
+    assert run.results()["verify/nothing-left"]["holds"] is True

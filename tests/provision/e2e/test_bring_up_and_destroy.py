@@ -1,4 +1,7 @@
-"""The whole road on an embedded cluster: bring up, killed on the way, verified, planned empty, destroyed to nothing."""
+"""The life cycle of an emulated cluster: bring-up with runner crashes, verification, maintenance and destroy.
+
+The tests share one cluster and run in order.
+"""
 
 from __future__ import annotations
 
@@ -55,7 +58,7 @@ pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly]
 
 @pytest.fixture(scope="module")
 def moved(tmp_path_factory: pytest.TempPathFactory) -> Topology:
-    """With the Talos before the newest one: there is no image of a later one to upgrade to."""
+    """The reference cluster on the previous Talos patch release, so that there is an image to upgrade to."""
     path = Path(moved_reference(tmp_path_factory.mktemp("spec")).origin)
     path.write_text(path.read_text().replace("v1.13.9", "v1.13.8"))
     return load(path)
@@ -64,23 +67,23 @@ def moved(tmp_path_factory: pytest.TempPathFactory) -> Topology:
 @pytest.fixture(scope="module")
 def embedded(moved: Topology, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Target]:
     state = tmp_path_factory.mktemp("embedded") / "state"
-    # As without a VPN, in bad weather: the masters answer at their public addresses only, and some calls fail.
+    # No VPN and random API faults: the control plane is reachable only at its public addresses.
     yield lifecycle.up(Path(moved.origin), state=state, reach="public", weather=11)
     lifecycle.down(state)
 
 
 def lose_the_keys(embedded: Target, cluster: str) -> None:
-    """Carries out the init that a killed runner had begun, as if its request had arrived: nobody has the keys."""
+    """Initialise Vault as if a killed runner's request had arrived and the response with the keys was lost."""
     with opened(embedded, cluster) as context, context.connections.vault("vault-0") as client:
 
-        def initialised() -> bool:
-            with suppress(VaultError):  # the weather strikes these calls too
+        def try_initialise() -> bool:
+            with suppress(VaultError):  # API faults affect these calls too
                 if client.initialized():
                     return True
                 client.initialize(lambda reply: None)
             return False
 
-        until(initialised, "an init whose answer nobody reads")
+        until(try_initialise, "an init whose answer nobody reads")
         assert INIT_REPLY not in context.strongbox
 
 
@@ -95,7 +98,7 @@ def test_the_reference_cluster_comes_up_although_its_runner_is_killed_three_time
     kill_runner_at(start(plan, moved, embedded), "aws/master-2")
     assert plan_bringup(moved, embedded).hash == plan.hash
     kill_runner_at(start_or_attach(plan, moved, embedded), "talos/bootstrap")
-    # This one ends itself between the intent and the request: killed from outside, it may have read the answer.
+    # The runner kills itself between intent and request. An external kill could arrive after the response.
     monkeypatch.setenv("MESHLAB_TEST_KILL", "after-intent:vault/init")
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(tmp_path / "killed"))
     start_or_attach(plan, moved, embedded, runner=fake_runner).wait()
@@ -103,26 +106,28 @@ def test_the_reference_cluster_comes_up_although_its_runner_is_killed_three_time
     lose_the_keys(embedded, moved.name)
     run = start_or_attach(plan, moved, embedded)
     assert run.wait() is Outcome.DONE, run.text
-    claims = run.results()["verify/claims"]["claims"]
-    assert isinstance(claims, list) and len(claims) >= 20
-    assert all(claim["holds"] for claim in claims)
+    checks = run.results()["verify/claims"]["claims"]
+    assert isinstance(checks, list) and len(checks) >= 20
+    assert all(check["holds"] for check in checks)
 
 
 def test_the_plan_after_apply_is_empty_and_nothing_has_drifted(moved: Topology, embedded: Target) -> None:
-    # In bad weather a look may get no answer, or find that something does not hold now; none finds a thing to change.
+    # API faults can make a probe fail or wait, but must never make it report a change.
     plans = []
     until(lambda: plans.append(plan_bringup(moved, embedded)) or plans[-1].empty, "an empty plan")
-    found = {
+    changes = {
         (step.id, plan.actions[step.id], plan.reasons.get(step.id)) for plan in plans for step in plan.changes
     }
-    assert [one for one in found if one[1] not in (Action.WAIT, Action.UNREACHABLE)] == []
+    assert [item for item in changes if item[1] not in (Action.WAIT, Action.UNREACHABLE)] == []
     until(lambda: not drift(moved, embedded), "no drift")
 
 
 def test_no_secret_is_in_any_file_but_the_strongbox(moved: Topology, embedded: Target) -> None:
     with opened(embedded, moved.name) as context:
-        found = good(context.strongbox)
-        canaries = [key.reveal_bytes() for key in found.unseal_keys] + [found.root_token.reveal_bytes()]
+        vault_keys = good(context.strongbox)
+        canaries = [key.reveal_bytes() for key in vault_keys.unseal_keys] + [
+            vault_keys.root_token.reveal_bytes()
+        ]
         assert INIT_REPLY in context.strongbox
     for path in embedded.cluster_directory(moved.name).rglob("*"):
         if path.is_file():
@@ -143,77 +148,78 @@ def test_each_vault_pod_has_an_audit_log_and_a_snapshot_on_volumes_of_their_own(
 def test_no_token_goes_to_a_pod_that_does_not_prove_who_it_is(
     moved: Topology, embedded: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Whoever answers in a pod's place, an API server too, has no certificate of Vault's authority."""
+    """An impostor, even the API server, has no certificate from Vault's CA."""
     other = pki.new_authority("ecdsa", organization="vault").certificate
     with opened(embedded, moved.name) as context:
         token = good(context.strongbox).root_token
-        kept = context.strongbox.get
+        original_get = context.strongbox.get
         monkeypatch.setattr(
-            context.strongbox, "get", lambda name: Secret(other) if name == VAULT_AUTHORITY else kept(name)
+            context.strongbox,
+            "get",
+            lambda name: Secret(other) if name == VAULT_AUTHORITY else original_get(name),
         )
 
-        def refused() -> bool:
+        def is_refused() -> bool:
             try:
                 with context.connections.vault("vault-0", token) as client:
                     assert client.health().initialized, "that much anybody may say"
                     client.policies()
-            except LiveError as error:  # in bad weather it may be another
+            except LiveError as error:  # may be an injected API fault instead
                 return "no secret was sent" in str(error)
             pytest.fail("the token was sent")
 
-        until(refused, "a pod that is not trusted")
+        until(is_refused, "a pod that is not trusted")
 
 
 def test_a_vault_pod_tells_its_status_and_signs_nobody_in_without_its_right_to_review_tokens(
     moved: Topology, embedded: Target
 ) -> None:
     subject = Subject([], {"vault": ["vault-0", "vault-1", "vault-2"], "chains": ["some"]})
-    (may_review,) = (one for one in accounts() if one["kind"] == "ClusterRoleBinding")
+    (review_binding,) = (item for item in accounts() if item["kind"] == "ClusterRoleBinding")
     with opened(embedded, moved.name) as context:
         api = context.connections.kubernetes
         assert b"Sealed  " in insist(lambda: run_in(api, "vault", "vault-0", "vault", ["bao", "status"]))
 
-        def told() -> str:
+        def try_login() -> str:
             try:
                 return next(vault_sign_in(context, subject)).measured
             except (StepFailed, LiveError) as error:
                 return str(error)
 
-        insist(lambda: api.remove(may_review))
-        until(lambda: "permission denied" in told(), "a sign-in that is refused")
-        insist(lambda: api.apply(may_review))
-        until(lambda: told() == "policies: chains, default", "a sign-in")
+        insist(lambda: api.remove(review_binding))
+        until(lambda: "permission denied" in try_login(), "a sign-in that is refused")
+        insist(lambda: api.apply(review_binding))
+        until(lambda: try_login() == "policies: chains, default", "a sign-in")
 
 
 def meshlab(target: Target, *words: str) -> subprocess.CompletedProcess[str]:
-    """Runs the command line on the cluster of this module."""
     command = [sys.executable, "-m", "meshlab.cli", *words, "--target", str(target.directory / "target.json")]
     return subprocess.run(command, capture_output=True, text=True, timeout=4 * PATIENCE_S, check=False)
 
 
 def test_status_tells_how_far_each_chain_node_is(moved: Topology, embedded: Target) -> None:
-    wanted = {"solana-0", "ethereum-0", "tron-0"}
-    told: dict[str, Any] = {}
+    expected = {"solana-0", "ethereum-0", "tron-0"}
+    chains: dict[str, Any] = {}
 
-    def all_told() -> bool:
-        told.clear()
-        told.update(json.loads(meshlab(embedded, "status", moved.origin, "--json").stdout)["chains"])
-        return {name for name, node in told.items() if node["behind_s"] is not None} == wanted
+    def all_report_lag() -> bool:
+        chains.clear()
+        chains.update(json.loads(meshlab(embedded, "status", moved.origin, "--json").stdout)["chains"])
+        return {name for name, node in chains.items() if node["behind_s"] is not None} == expected
 
-    until(all_told, "every chain node's word: in bad weather one may not be heard")
+    until(all_report_lag, "every chain node's word: in bad weather one may not be heard")
 
 
 def insist(call: Callable[[], T]) -> T:
-    """Asks a machine again where the weather took the question or the answer."""
-    answers: list[T] = []
+    """Repeat a call until no injected fault interrupts it."""
+    results: list[T] = []
 
-    def answered() -> bool:
+    def try_call() -> bool:
         with suppress(TalosError, KubernetesError):
-            answers.append(call())
-        return bool(answers)
+            results.append(call())
+        return bool(results)
 
-    until(answered, "an answer of a machine")
-    return answers[0]
+    until(try_call, "an answer of a machine")
+    return results[0]
 
 
 def test_talos_calls_the_cluster_healthy_but_not_with_a_cordoned_node(
@@ -241,14 +247,16 @@ def test_a_changed_machine_configuration_is_a_drift(moved: Topology, embedded: T
         insist(lambda: client.apply_configuration(changed))
         deadline = time.monotonic() + PATIENCE_S
         configs: list[Difference] = []
-        # A machine that takes a configuration may be away for a moment, and what waits for it with it.
+        # A machine can be briefly unreachable while it applies a config.
         while not configs and time.monotonic() < deadline:
-            found = drift(moved, embedded)
+            report = drift(moved, embedded)
             configs = [
-                d for d in found.differences if d.step.startswith("talos/") and d.step.endswith("-config")
+                diff
+                for diff in report.differences
+                if diff.step.startswith("talos/") and diff.step.endswith("-config")
             ]
         insist(lambda: client.apply_configuration(before))
-    assert len(configs) == 1, found
+    assert len(configs) == 1, report
     (difference,) = configs
     assert difference.step == "talos/worker-2-config"
     assert "machine.sysctls is set, but is not in the plan" in difference.text
@@ -262,13 +270,13 @@ def test_with_a_master_dark_another_is_not_rebooted_and_silence_is_not_absence(
     reboot = ("--reboot", "master-2")
     control.call("/fault", {"fault": "fail", "component": "master-1"})
 
-    looked = meshlab(embedded, "drift", spec, "--json")
-    silent = json.loads(looked.stdout)
+    process = meshlab(embedded, "drift", spec, "--json")
+    report = json.loads(process.stdout)
     address = moved.machine("master-1").address
-    # Vault's other members soon say that their group is not whole: that was seen, so it is a drift.
-    assert {row["step"] for row in silent["drift"]} <= {"vault/voters"}, looked.stdout
-    assert looked.returncode == (1 if silent["drift"] else 3), looked.stdout
-    config = next(row for row in silent["unseen"] if row["step"] == "talos/master-1-config")
+    # Vault's peers soon report the missing voter. That is an observation, so it counts as drift.
+    assert {row["step"] for row in report["drift"]} <= {"vault/voters"}, process.stdout
+    assert process.returncode == (1 if report["drift"] else 3), process.stdout
+    config = next(row for row in report["unseen"] if row["step"] == "talos/master-1-config")
     assert config["reason"].endswith(f"(no response from {address})")
 
     plan = plan_reboot(moved, embedded, ["master-2"])
@@ -280,31 +288,29 @@ def test_with_a_master_dark_another_is_not_rebooted_and_silence_is_not_absence(
 
 
 def planned_upgrade(newer: Topology, embedded: Target, software: Software) -> Plan:
-    """The upgrade's plan; in bad weather a machine may not be heard."""
     plans: list[Plan] = []
 
-    def planned() -> bool:
+    def try_plan() -> bool:
         with suppress(LiveError):
             plans.append(plan_upgrade(newer, embedded, software))
         return bool(plans)
 
-    until(planned, "a plan of the upgrade")
+    until(try_plan, "a plan of the upgrade")
     return plans[0]
 
 
 def test_talos_is_upgraded_machine_after_machine_although_the_runner_is_killed(
     moved: Topology, embedded: Target
 ) -> None:
-    # The master that was dark is back, its Vault sealed. In bad weather a machine may not be heard, and the guard then
-    # refuses a plan that would have to touch it.
+    # The previous test left a Vault pod sealed. API faults can hide a machine and make the guard refuse, so retry.
     runs: list[Attached] = []
 
-    def whole() -> bool:
+    def try_start() -> bool:
         with suppress(Refused):
             runs.append(start(plan_bringup(moved, embedded), moved, embedded))
         return bool(runs)
 
-    until(whole, "a plan that the guard lets pass")
+    until(try_start, "a plan that the guard lets pass")
     assert runs[0].wait() is Outcome.DONE, runs[0].text
     newer = replace(moved, versions=replace(moved.versions, talos="v1.13.9"))
     plan = planned_upgrade(newer, embedded, "talos")
@@ -326,26 +332,26 @@ def test_kubernetes_is_upgraded_program_after_program(moved: Topology, embedded:
     assert planned_upgrade(newer, embedded, "kubernetes").empty
 
 
-@pytest.mark.parametrize("of", ["talos", "kubernetes"])
+@pytest.mark.parametrize("component", ["talos", "kubernetes"])
 def test_an_authority_is_followed_by_another_although_the_runner_is_killed(
-    moved: Topology, embedded: Target, of: Of
+    moved: Topology, embedded: Target, component: Of
 ) -> None:
     plans: list[Plan] = []
 
-    def planned() -> bool:
-        with suppress(CannotPlan):  # in bad weather a machine may not be heard
-            plans.append(plan_rotation(moved, embedded, of))
+    def try_plan() -> bool:
+        with suppress(CannotPlan):  # API faults can hide a machine
+            plans.append(plan_rotation(moved, embedded, component))
         return bool(plans)
 
-    until(planned, "a plan of the rotation")
-    kill_runner_at(start(plans[0], moved, embedded), f"talos/{of}-issuing-master-2")
-    assert plan_rotation(moved, embedded, of).hash == plans[0].hash
+    until(try_plan, "a plan of the rotation")
+    kill_runner_at(start(plans[0], moved, embedded), f"talos/{component}-issuing-master-2")
+    assert plan_rotation(moved, embedded, component).hash == plans[0].hash
     run = start_or_attach(plans[0], moved, embedded)
     assert run.wait() is Outcome.DONE, run.text
 
 
 def as_it_runs(moved: Topology, embedded: Target) -> Topology:
-    """The spec with the versions that the upgrades have brought."""
+    """Return the spec with the versions that the earlier tests upgraded to."""
     with opened(embedded, moved.name) as context:
         node = insist(lambda: context.connections.kubernetes.get("v1", "Node", "master-1"))["status"][
             "nodeInfo"
@@ -360,9 +366,9 @@ def test_a_worker_that_is_another_machine_now_brings_its_chain_node_back(
     plans: list[Plan] = []
     moved = as_it_runs(moved, embedded)
 
-    def another() -> bool:
+    def try_reset() -> bool:
         with (
-            suppress(TalosError),  # the weather, or the second time: it has no configuration any more
+            suppress(TalosError),  # an API fault, or the machine was already reset
             opened(embedded, moved.name) as context,
             context.connections.talos(moved.machine("worker-3").address) as client,
         ):
@@ -370,9 +376,9 @@ def test_a_worker_that_is_another_machine_now_brings_its_chain_node_back(
         plans.append(plan_bringup(moved, embedded))
         return plans[-1].actions["talos/worker-3-config"] is Action.CREATE
 
-    until(another, "a machine at its place that has nothing")
-    (told,) = begun_anew(plans[-1], moved)
-    assert told.startswith("tron keeps its data only if its old disk is now in worker-3")
+    until(try_reset, "a machine at its place that has nothing")
+    (notice,) = begun_anew(plans[-1], moved)
+    assert notice.startswith("tron keeps its data only if its old disk is now in worker-3")
     run = start(plans[-1], moved, embedded)
     assert run.wait() is Outcome.DONE, run.text
 
@@ -383,22 +389,22 @@ def test_etcd_is_founded_anew_from_the_last_master_that_is_left(moved: Topology,
         control.call("/fault", {"fault": "fail", "component": name})
     plans: list[Plan] = []
 
-    def planned() -> bool:
+    def try_plan() -> bool:
         with suppress(CannotPlan):  # etcd takes a moment to see that it has no quorum
             plans.append(plan_recovery(moved, embedded, ["master-2", "master-3"]))
         return bool(plans)
 
-    until(planned, "a plan of the recovery")
+    until(try_plan, "a plan of the recovery")
     run = start(plans[0], moved, embedded)
     assert run.wait() is Outcome.DONE, run.text
 
-    def kept() -> bool:
-        with suppress(KubernetesError):  # beside other work a single answer may come too late
+    def has_vault_namespace() -> bool:
+        with suppress(KubernetesError):  # a request can time out under load
             return context.connections.kubernetes.find("v1", "Namespace", "vault") is not None
         return False
 
     with opened(embedded, moved.name) as context:
-        until(kept, "what etcd held before")
+        until(has_vault_namespace, "what etcd held before")
 
 
 def test_destroy_leaves_nothing(moved: Topology, embedded: Target) -> None:

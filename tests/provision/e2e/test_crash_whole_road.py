@@ -1,7 +1,7 @@
-"""A bring-up and a destroy of the embedded cluster whose runner is killed around every effect, in both modes.
+"""Bring up and destroy an emulated cluster while killing the runner around every effect, in both modes.
 
-Each step costs three runners: one before its intent, one after it, and one after its effect. Whatever else is in flight
-then is cut off wherever it is. `make crash-matrix` kills at all five moments, in bad weather.
+Each step is killed three times: before its intent record, after that record, and after its effect. Concurrent
+steps are interrupted at arbitrary points. `make crash-matrix` kills at all five points, with random API faults.
 """
 
 from __future__ import annotations
@@ -38,8 +38,8 @@ ONE_OF_EACH = {
 
 @pytest.fixture(params=["direct", "omni"])
 def road(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[Topology, Target]]:
-    moved = moved_reference(tmp_path)
-    yield moved, lifecycle.up(Path(moved.origin), state=tmp_path / "state", mode=request.param)
+    topology = moved_reference(tmp_path)
+    yield topology, lifecycle.up(Path(topology.origin), state=tmp_path / "state", mode=request.param)
     lifecycle.down(tmp_path / "state")
 
 
@@ -50,34 +50,35 @@ def test_a_runner_killed_around_every_effect_leaves_one_whole_cluster_and_then_n
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    moved, embedded = road
-    (marks := tmp_path / "killed").mkdir()
+    topology, target = road
+    kill_markers = tmp_path / "killed"
+    kill_markers.mkdir()
     monkeypatch.setenv("MESHLAB_TEST_KILL_EACH", KILLS)
-    monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(marks))
-    control = Control.of(embedded.directory)
+    monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(kill_markers))
+    control = Control.of(target.directory)
     spared = 0
 
-    def carried(plan: Plan) -> Attached:
+    def run_with_kills(plan: Plan) -> Attached:
         nonlocal spared
-        spared += spare_the_waits(plan, marks)
+        spared += spare_the_waits(plan, kill_markers)
         control.call("/fault", {"fault": "weather", "seed": 7 if WHOLE_MATRIX else None})
-        run = carried_through_kills(plan, moved, embedded, fake_runner, marks, lambda: plan)
+        run = carried_through_kills(plan, topology, target, fake_runner, kill_markers, lambda: plan)
         control.call("/fault", {"fault": "weather"})
         return run
 
-    plan = plan_bringup(moved, embedded)
+    plan = plan_bringup(topology, target)
 
-    run = carried(plan)
+    run = run_with_kills(plan)
 
-    claims = run.results()["verify/claims"]["claims"]
-    assert isinstance(claims, list) and len(claims) >= 20 and all(claim["holds"] for claim in claims)
-    until(lambda: plan_bringup(moved, embedded).empty, "an empty plan")
-    with opened(embedded, moved.name) as context:
+    checks = run.results()["verify/claims"]["claims"]
+    assert isinstance(checks, list) and len(checks) >= 20 and all(check["holds"] for check in checks)
+    until(lambda: plan_bringup(topology, target).empty, "an empty plan")
+    with opened(target, topology.name) as context:
         assert {kind: len(ours(context, kind)) for kind in ONE_OF_EACH} == ONE_OF_EACH
 
-    gone = carried(destroy(moved, embedded))
+    destroy_run = run_with_kills(destroy(topology, target))
 
-    assert gone.results()["verify/nothing-left"]["holds"] is True
-    kills = Counter(mark.name.partition(" ")[0] for mark in marks.iterdir())
+    assert destroy_run.results()["verify/nothing-left"]["holds"] is True
+    kills = Counter(mark.name.partition(" ")[0] for mark in kill_markers.iterdir())
     print(f"{kills.total() - spared} kills")
     assert kills["before-intent"] > len(plan) / 2

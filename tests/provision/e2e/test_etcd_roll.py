@@ -1,7 +1,7 @@
-"""Upgrades of Talos that bring another etcd each, with real programs, while the API is asked and written to.
+"""Roll real etcd binaries through minor versions with Talos upgrades, while clients use the Kubernetes API.
 
-``MESHLAB_ETCDS`` names the programs, the oldest first, as ``PATH`` names folders. How long clients waited is printed
-and not judged (``-s`` shows it): that depends on the machine.
+``MESHLAB_ETCDS`` lists the binaries, oldest first, in ``PATH`` syntax. Client wait times depend on the host, so
+they are printed (use ``-s``) but not asserted.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ from support.clock import until
 from support.e2e_cluster import moved_reference, start
 from support.needs import lacking
 
-PROGRAMS = [Path(one) for one in os.environ.get("MESHLAB_ETCDS", "").split(os.pathsep) if one]
+PROGRAMS = [Path(entry) for entry in os.environ.get("MESHLAB_ETCDS", "").split(os.pathsep) if entry]
 pytestmark = [
     pytest.mark.embedded,
     pytest.mark.long,
@@ -57,10 +57,10 @@ pytestmark = [
 ]
 PAUSE_S = 0.05
 WRITERS = 4
-"""At each server; together they begin a write every 20 ms, also while some of them wait."""
+"""Per API server. Together they start a write every 20 ms, even while some are blocked."""
 HAND_OVERS = 40
 FAR = "20ms"
-"""One way between masters at which a hand-over takes long beside a probe's own time, as between near regions."""
+"""One-way latency as between nearby regions, at which a leadership transfer takes much longer than a probe."""
 LAST_PATCH = 9
 SNAPSHOT_COUNT = 10_000
 """Entries between two snapshots, since etcd 3.6."""
@@ -69,90 +69,99 @@ Span = tuple[float, float]
 
 
 def written(api: KubernetesApi) -> bool:
-    """Makes an object: that is one write of etcd, without a read before it."""
+    """Create an object, which is one etcd write with no preceding read."""
     metadata = {"name": f"probe-{uuid4().hex}", "namespace": "default"}
     return bool(api.replace({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}))
 
 
 @contextmanager
 def asked(context: Context, masters: Sequence[str], *, ready: bool = True) -> Iterator[dict[str, list[Span]]]:
-    """Asks each API server again and again; gives begin and end of each answer: that it is ready, or has written."""
+    """Keep calling every API server. Yield the start and end times of the successful readiness checks and writes."""
     times: dict[str, list[Span]] = {"ready": [], "written": []}
-    over = threading.Event()
-    ways = context.connections.reach
-    dice = Random(0)
+    stop = threading.Event()
+    routes = context.connections.reach
+    rng = Random(0)
 
-    def again(ask: Callable[[], bool], when: list[Span], pause_s: float) -> None:
-        while not over.wait(dice.uniform(0.5, 1.5) * pause_s):
+    def repeat(ask: Callable[[], bool], when: list[Span], pause_s: float) -> None:
+        while not stop.wait(rng.uniform(0.5, 1.5) * pause_s):
             begin = time.time()
             with suppress(KubernetesError):
-                when += [(begin, time.time())] if ask() else []
+                if ask():
+                    when.append((begin, time.time()))
 
-    with ExitStack() as running:
-        for url in ways.api_servers(masters):
+    with ExitStack() as stack:
+        for url in routes.api_servers(masters):
             kubeconfig = context.strongbox.need(KUBECONFIG)
             limits = Timeouts(connect_s=1.0, answer_s=1.0)
-            api = running.enter_context(connect(kubeconfig, dial=ways.dial, timeouts=limits, endpoints=[url]))
-            askers = [(partial(written, api), times["written"], WRITERS * PAUSE_S)] * WRITERS
-            for one in askers + [(api.ready, times["ready"], PAUSE_S)] * ready:
-                thread = threading.Thread(target=again, args=one)
+            api = stack.enter_context(connect(kubeconfig, dial=routes.dial, timeouts=limits, endpoints=[url]))
+            clients = [(partial(written, api), times["written"], WRITERS * PAUSE_S)] * WRITERS
+            for arguments in clients + [(api.ready, times["ready"], PAUSE_S)] * ready:
+                thread = threading.Thread(target=repeat, args=arguments)
                 thread.start()
-                running.callback(thread.join)
-        running.callback(over.set)
+                stack.callback(thread.join)
+        stack.callback(stop.set)
         yield times
 
 
 def lived_in(context: Context, master: str) -> None:
-    """Writes until every member has a snapshot of raft of its present version.
+    """Write until every member has taken a Raft snapshot with its current version.
 
-    etcd 3.7.1 panics on entries that 3.5 wrote, as long as its log has them after the last snapshot.
+    etcd 3.7.1 panics if its log has entries from 3.5 after the last snapshot.
     """
     api = context.connections.kubernetes
     client = context.connections.talos(master)
     with client as talos, ThreadPoolExecutor(16) as pool:
-        enough = talos.etcd_status().raft_applied_index + SNAPSHOT_COUNT
-        while talos.etcd_status().raft_applied_index <= enough:
+        target_index = talos.etcd_status().raft_applied_index + SNAPSHOT_COUNT
+        while talos.etcd_status().raft_applied_index <= target_index:
             list(pool.map(written, [api] * 200))
 
 
 def longest(answers: Sequence[Span]) -> float:
-    """Gives the longest time without an answer."""
+    """Return the longest time between two responses."""
     return max(after - before for before, after in pairwise(sorted(end for _, end in answers)))
 
 
 def outages(target: Target, since: float, writes: Sequence[Span]) -> dict[str, list[float]]:
-    """Gives the seconds from the beginning of each hand-over, by the members' own logs, to its end.
+    """Return the duration in seconds of each leadership transfer in the members' logs.
 
-    For etcd that is the election; for the API, that a write gets through which was begun after the beginning.
+    For etcd it ends at the election. For the API it ends with the first successful write that started after the
+    transfer did.
     """
-    stamps: dict[str, list[float]] = {"starts to transfer leadership": [], "became leader at term": []}
+    times_by_message: dict[str, list[float]] = {
+        "starts to transfer leadership": [],
+        "became leader at term": [],
+    }
     for log in target.directory.glob("machines/*/EPHEMERAL/log/etcd.log"):
         for line in log.read_text().splitlines():
-            for words, found in stamps.items():
-                found += [datetime.fromisoformat(json.loads(line)["ts"]).timestamp()] if words in line else []
-    begun, elected = (sorted(at for at in found if at > since) for found in stamps.values())
+            for message, timestamps in times_by_message.items():
+                if message in line:
+                    timestamps.append(datetime.fromisoformat(json.loads(line)["ts"]).timestamp())
+    started, elected = (
+        sorted(timestamp for timestamp in timestamps if timestamp > since)
+        for timestamps in times_by_message.values()
+    )
     return {
-        "etcd": [min(at for at in elected if at >= begin) - begin for begin in begun],
-        "API": [min(end for at, end in writes if at >= begin) - begin for begin in begun],
+        "etcd": [min(timestamp for timestamp in elected if timestamp >= begin) - begin for begin in started],
+        "API": [min(end for timestamp, end in writes if timestamp >= begin) - begin for begin in started],
     }
 
 
 def handed_over(context: Context, masters: Sequence[str], target: Target) -> dict[str, list[float]]:
-    """Hands etcd's leadership on again and again; gives the `outages`."""
+    """Transfer etcd leadership repeatedly, and return the outages."""
     since = time.time()
-    handed = 0
+    transfers = 0
     with asked(context, masters, ready=False) as times:
         for address in cycle(masters):
             until(lambda n=len(times["written"]): len(times["written"]) > n + 30, "writes")  # type: ignore[misc]
-            if handed == HAND_OVERS:
+            if transfers == HAND_OVERS:
                 break
             with context.connections.talos(address) as client:
-                handed += bool(client.etcd_forfeit_leadership())
+                transfers += bool(client.etcd_forfeit_leadership())
     return outages(target, since, times["written"])
 
 
 def handed_over_at_rest(context: Context, masters: Sequence[str], target: Target) -> dict[str, list[float]]:
-    """Gives the same where nothing else is written, as in the simulator, and one client writes right after each."""
+    """Return the outages with no background load, as in the simulator, and one write after each transfer."""
     since = time.time()
     writes = []
     api = context.connections.kubernetes
@@ -169,35 +178,42 @@ def handed_over_at_rest(context: Context, masters: Sequence[str], target: Target
 
 
 def scraped(spec: Topology, target: Target) -> list[Scrape]:
-    """Gives each member's metrics, as a collection has them."""
+    """Return each member's metrics, using the incident collector."""
     with reached(spec, target, 0.0) as sources:
-        texts = [b"".join(piece.fetch()).decode() for holder in etcd(sources) for piece in holder.pieces()]
+        texts = [
+            b"".join(artifact.fetch()).decode() for source in etcd(sources) for artifact in source.pieces()
+        ]
     return [
-        parse_scrape(text, master.name, time.time(), master.name)
-        for text, master in zip(texts, spec.control_plane, strict=True)
+        parse_scrape(text, machine.name, time.time(), machine.name)
+        for text, machine in zip(texts, spec.control_plane, strict=True)
     ]
 
 
 def predicted(spec: Topology, scrapes: Sequence[Scrape]) -> dict[str, list[float]]:
-    """Gives the same of the simulator: links as the spec says, disks as etcd has measured them."""
-    learnt = calibrate(spec, scrapes=scrapes)
-    disks = [row for row in learnt.rows() if row.name.startswith("machine.")]
+    """Simulate the outages, with link latencies from the spec and disk latencies from etcd's metrics."""
+    calibration = calibrate(spec, scrapes=scrapes)
+    disks = [row for row in calibration.rows() if row.name.startswith("machine.")]
     parameters = Parameters.for_topology(spec).with_rows(disks)
     text = "name: roll\nhorizon: 1h\nleaders: {etcd: master-1}\nfaults: [{at: 10m, restart: master-1}]"
     runs = simulate(spec, parse_scenario(text, spec), replicates=200, parameters=parameters).timelines
     return {
         "etcd": [
-            e.time - 600.0
+            event.time - 600.0
             for run in runs
-            for e in run.events
-            if (e.component, e.kind) == ("etcd", "leader") and e.time > 0
+            for event in run.events
+            if (event.component, event.kind) == ("etcd", "leader") and event.time > 0
         ],
-        "API": [i.end - i.start for run in runs for i in run.of("kubernetes-api") if not i.state.serving],
+        "API": [
+            interval.end - interval.start
+            for run in runs
+            for interval in run.of("kubernetes-api")
+            if not interval.state.serving
+        ],
     }
 
 
 def in_ms(times: Sequence[float]) -> str:
-    return "{1:.1f} ms ({0:.1f} to {2:.1f})".format(*(1000 * one for one in quantiles(times, n=4)))
+    return "{1:.1f} ms ({0:.1f} to {2:.1f})".format(*(1000 * value for value in quantiles(times, n=4)))
 
 
 @pytest.mark.timeout(3600)
@@ -205,7 +221,7 @@ def in_ms(times: Sequence[float]) -> str:
 def test_etcd_goes_from_minor_to_minor_under_a_cluster_that_serves(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, apart: str
 ) -> None:
-    # A machine starts the newest etcd on PATH: each upgrade finds one more there.
+    # A machine starts the newest etcd on PATH, so one binary is added before each upgrade.
     folders = [tmp_path / f"etcd-{number}" for number in range(len(PROGRAMS))]
     monkeypatch.setenv("PATH", os.pathsep.join([*map(str, folders), os.defpath]))
     talos = [f"v1.13.{patch}" for patch in range(LAST_PATCH + 1 - len(PROGRAMS), LAST_PATCH + 1)]
@@ -216,13 +232,13 @@ def test_etcd_goes_from_minor_to_minor_under_a_cluster_that_serves(
             re.sub(r"median: 0\.\d+ms, sigma: 0.35", f"median: {FAR}, sigma: 0.05", path.read_text())
         )
     spec = load(path)
-    masters = [machine.address for machine in spec.control_plane]
+    addresses = [machine.address for machine in spec.control_plane]
 
-    def offered(number: int) -> None:
+    def install_binary(number: int) -> None:
         folders[number].mkdir()
         shutil.copy(PROGRAMS[number], folders[number] / "etcd")
 
-    offered(0)
+    install_binary(0)
     target = lifecycle.up(path, state=tmp_path / "state")
     try:
         run = start(plan_bringup(spec, target), spec, target)
@@ -230,39 +246,41 @@ def test_etcd_goes_from_minor_to_minor_under_a_cluster_that_serves(
         for number in range(1, len(PROGRAMS)):
             if number > 1:
                 with opened(target, spec.name) as context:
-                    lived_in(context, masters[0])
-            offered(number)
+                    lived_in(context, addresses[0])
+            install_binary(number)
             version = ".".join(map(str, binaries.version(folders[number] / "etcd")))
             spec = replace(spec, versions=replace(spec.versions, talos=talos[number]))
             plan = plan_upgrade(spec, target, "talos")
             with opened(target, spec.name) as context:
                 since = time.time()
-                with asked(context, masters) as times:
+                with asked(context, addresses) as times:
                     run = start(plan, spec, target)
                     assert run.wait() is Outcome.DONE, run.text
-                for address in masters:
+                for address in addresses:
                     with context.connections.talos(address) as client:
                         assert client.etcd_status().protocol_version == version
-            handed = {
+            transfers = {
                 row.step for row in run.records() if "/forfeit-" in row.step and row.kind is Kind.RESULT
             }
-            assert len(handed) == 1, "only who leads hands anything over, and goes last"
-            whole = {what: round(longest(when), 3) for what, when in times.items()}
-            own = {
-                what: [round(one, 4) for one in each]
-                for what, each in outages(target, since, times["written"]).items()
+            assert len(transfers) == 1, "only who leads hands anything over, and goes last"
+            longest_gaps = {name: round(longest(spans), 3) for name, spans in times.items()}
+            transfer_outages = {
+                name: [round(value, 4) for value in durations]
+                for name, durations in outages(target, since, times["written"]).items()
             }
-            print(f"to etcd {version}: longest seconds without {whole}; of the hand-over {own}")
+            print(
+                f"to etcd {version}: longest seconds without {longest_gaps}; of the hand-over {transfer_outages}"
+            )
         before = scraped(spec, target)
         with opened(target, spec.name) as context:
-            seen = handed_over(context, masters, target)
-            at_rest = handed_over_at_rest(context, masters, target)
-        meanwhile = [after.minus(then) for then, after in zip(before, scraped(spec, target), strict=True)]
-        assert len(seen["etcd"]) >= HAND_OVERS
-        for what, foreseen in predicted(spec, meanwhile).items():
+            under_load = handed_over(context, addresses, target)
+            at_rest = handed_over_at_rest(context, addresses, target)
+        deltas = [after.minus(then) for then, after in zip(before, scraped(spec, target), strict=True)]
+        assert len(under_load["etcd"]) >= HAND_OVERS
+        for name, prediction in predicted(spec, deltas).items():
             print(
-                f"a hand-over, {what}: seen {in_ms(seen[what])}, at rest {in_ms(at_rest[what])},"
-                f" predicted {in_ms(foreseen)}; median and quartiles"
+                f"a hand-over, {name}: seen {in_ms(under_load[name])}, at rest {in_ms(at_rest[name])},"
+                f" predicted {in_ms(prediction)}; median and quartiles"
             )
     finally:
         lifecycle.down(tmp_path / "state")

@@ -1,4 +1,4 @@
-"""The whole road with credentials that may do what `plan --policy` says of each plan, and nothing else."""
+"""End-to-end runs with credentials that have only the permissions that `plan --policy` lists."""
 
 from __future__ import annotations
 
@@ -48,38 +48,40 @@ def owners(narrow: Target) -> Target:
 
 
 def allow_on_kubernetes(plan: Plan, topology: Topology, narrow: Target) -> None:
-    """Does what docs/operations.md tells the cluster's owner: applies the roles, and hands out the account's token."""
+    """Follow docs/operations.md: apply the roles and issue a service account token."""
     with opened(owners(narrow), topology.name) as context:
         until(lambda: context.connections.kubernetes.ready(), "the Kubernetes API")
         api = context.connections.kubernetes
         for kind in ("RoleBinding", "Role"):
-            for one in api.list("rbac.authorization.k8s.io/v1", kind, fields=f"metadata.name={NAME}"):
-                api.remove(one)
-        for one in yaml_text.load_all(policies(plan, topology, narrow.region)[RBAC]):
-            space = one["metadata"].get("namespace", "kube-system")
-            if api.find("v1", "Namespace", space) is None:
-                metadata = {"name": space, "labels": {"kubernetes.io/metadata.name": space}}
+            for item in api.list("rbac.authorization.k8s.io/v1", kind, fields=f"metadata.name={NAME}"):
+                api.remove(item)
+        for item in yaml_text.load_all(policies(plan, topology, narrow.region)[RBAC]):
+            namespace = item["metadata"].get("namespace", "kube-system")
+            if api.find("v1", "Namespace", namespace) is None:
+                metadata = {"name": namespace, "labels": {"kubernetes.io/metadata.name": namespace}}
                 api.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
-            api.apply(one)
-        asked = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}}
-        made = api.request(
-            "POST", api.path("v1", "ServiceAccount", "kube-system", NAME) + "/token", body=asked
+            api.apply(item)
+        token_request = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}}
+        response = api.request(
+            "POST", api.path("v1", "ServiceAccount", "kube-system", NAME) + "/token", body=token_request
         )
         config = yaml_text.load(context.strongbox.need(KUBECONFIG).reveal_text())
-    config["users"][0]["user"] = {"token": made["status"]["token"]}
+    config["users"][0]["user"] = {"token": response["status"]["token"]}
     Path(narrow.kubeconfig).write_text(yaml_text.dump(config))
 
 
 def allow_on_vault(plan: Plan, topology: Topology, narrow: Target) -> None:
-    leads = replace(plan_bringup(topology, narrow, looked=False)["vault/voters"], operation="vault.leads")
+    leader_step = replace(
+        plan_bringup(topology, narrow, looked=False)["vault/voters"], operation="vault.leads"
+    )
     with opened(owners(narrow), topology.name) as context:
-        operation_for(leads).perform(context)
+        operation_for(leader_step).perform(context)
         with active(context, PODS) as root:
             root.write_policy(NAME, policies(plan, topology, narrow.region).get(VAULT, "# nothing"))
-            made = root.answer(
+            response = root.answer(
                 "POST", "auth/token/create-orphan", {"policies": [NAME], "no_default_policy": True}
             )
-    Path(narrow.vault_token_file).write_text(json.loads(made.reveal())["auth"]["client_token"])
+    Path(narrow.vault_token_file).write_text(json.loads(response.reveal())["auth"]["client_token"])
 
 
 def test_a_bring_up_stops_where_it_is_not_allowed_yet_and_goes_on_when_it_is(
@@ -96,9 +98,9 @@ def test_a_bring_up_stops_where_it_is_not_allowed_yet_and_goes_on_when_it_is(
     run = start_or_attach(plan, moved, narrow)
 
     assert run.wait() is Outcome.DONE, run.text
-    claims = run.results()["verify/claims"]["claims"]
-    assert isinstance(claims, list) and all(
-        one["holds"] and "unknown" not in one["measured"] for one in claims
+    checks = run.results()["verify/claims"]["claims"]
+    assert isinstance(checks, list) and all(
+        item["holds"] and "unknown" not in item["measured"] for item in checks
     )
     until(lambda: not drift(moved, narrow), "no drift")
 
@@ -119,9 +121,9 @@ def test_each_later_plan_is_made_and_run_with_its_own_rights(
     spec = (
         replace(moved, versions=replace(moved.versions, kubernetes="v1.36.4")) if name == "upgrade" else moved
     )
-    shown = PLANS[name].plan(spec, owners(narrow), looked=False)
-    allow_on_kubernetes(shown, spec, narrow)
-    allow_on_vault(shown, spec, narrow)
+    preview = PLANS[name].plan(spec, owners(narrow), looked=False)
+    allow_on_kubernetes(preview, spec, narrow)
+    allow_on_vault(preview, spec, narrow)
 
     run = start(PLANS[name].plan(spec, narrow), spec, narrow)
 

@@ -1,4 +1,4 @@
-"""The road through Omni while calls to it, to AWS, Kubernetes and Vault fail, and a zone has no machines to give."""
+"""End-to-end run through Omni with random API faults and an availability zone that is out of capacity."""
 
 from __future__ import annotations
 
@@ -18,22 +18,22 @@ pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly]
 
 
 def test_a_cluster_comes_up_through_omni_in_bad_weather_once_its_zones_have_machines(tmp_path: Path) -> None:
-    moved = moved_reference(tmp_path)
+    topology = moved_reference(tmp_path)
     state = tmp_path / "state"
-    managed = lifecycle.up(Path(moved.origin), state=state, mode="omni", weather=5)
+    target = lifecycle.up(Path(topology.origin), state=state, mode="omni", weather=5)
     try:
-        control = Control.of(managed.directory)
+        control = Control.of(target.directory)
         control.call("/fault", {"fault": "no-capacity", "component": "us-east-1b"})
-        plan = plan_bringup(moved, managed)
-        run = start(plan, moved, managed)
+        plan = plan_bringup(topology, target)
+        run = start(plan, topology, target)
         assert run.wait() is Outcome.FAILED and "capacity" in run.text, run.text
         control.call("/fault", {"fault": "heal"})
 
-        run = start_or_attach(plan, moved, managed)
+        run = start_or_attach(plan, topology, target)
 
         assert run.wait() is Outcome.DONE, run.text
-        until(lambda: plan_bringup(moved, managed).empty, "an empty plan")
-        gone = start(destroy(moved, managed), moved, managed)
-        assert gone.wait() is Outcome.DONE, gone.text
+        until(lambda: plan_bringup(topology, target).empty, "an empty plan")
+        destroy_run = start(destroy(topology, target), topology, target)
+        assert destroy_run.wait() is Outcome.DONE, destroy_run.text
     finally:
         lifecycle.down(state)

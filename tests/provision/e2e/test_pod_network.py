@@ -1,4 +1,4 @@
-"""The road where pods are fenced off by network policies, and where a person installs the network plugin."""
+"""End-to-end runs with NetworkPolicies, and with a CNI plugin that the user installs."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def world(folder: Path, cni: str, mode: str) -> Iterator[tuple[Topology, Target]
 
 
 def answered(source: str, target: str, port: int) -> bool:
-    """Whether TLS at a cluster address says anything to one who speaks none, if only goodbye; a fence is silent."""
+    """Return whether a TLS port reacts to plain text, even with a reset. A NetworkPolicy causes a timeout."""
     with socket.create_connection((loopback(target), port), 10.0, (loopback(source), 0)) as connection:
         connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
         try:
@@ -50,10 +50,10 @@ def answered(source: str, target: str, port: int) -> bool:
 def insist_on_the_fence(spec: Topology, target: Target) -> None:
     with opened(target, spec.name) as context:
         pod = context.connections.kubernetes.get("v1", "Pod", "vault-0", "vault")["status"]
-    stranger = spec.machine("worker-1").address
-    until(lambda: answered(stranger, pod["podIP"], 8200), "Vault's word to anybody")
+    worker_address = spec.machine("worker-1").address
+    until(lambda: answered(worker_address, pod["podIP"], 8200), "Vault's word to anybody")
     until(lambda: answered(pod["hostIP"], pod["podIP"], 8201), "raft's word to its own machine")
-    assert not answered(stranger, pod["podIP"], 8201)
+    assert not answered(worker_address, pod["podIP"], 8201)
 
 
 def test_vault_and_the_chains_come_up_behind_their_policies(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""The whole road where only an SSH host leads to the masters."""
+"""End-to-end run in which the control plane is reachable only through an SSH jump host."""
 
 from __future__ import annotations
 
@@ -23,23 +23,25 @@ NOWHERE = "127.253"
 def test_a_cluster_comes_up_and_goes_through_an_ssh_host(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    moved = moved_reference(tmp_path)
+    topology = moved_reference(tmp_path)
     state = tmp_path / "state"
     cloud = f"{network(6)}.0.0/16"
-    embedded = lifecycle.up(Path(moved.origin), state=state)
+    embedded = lifecycle.up(Path(topology.origin), state=state)
     try:
         with ssh_host(tmp_path, monkeypatch, knows=(NOWHERE, dialled(network(6)))) as host:
             cut_off = replace(
                 embedded, dial_rules=(DialRule(cloud, f"{NOWHERE}.0.0/16"), *embedded.dial_rules)
             )
-            through = replace(cut_off, reach=(ReachRule(cloud, "jump", host),))
+            via_jump_host = replace(cut_off, reach=(ReachRule(cloud, "jump", host),))
 
-            run = start(plan_bringup(moved, through), moved, through)
+            run = start(plan_bringup(topology, via_jump_host), topology, via_jump_host)
 
             assert run.wait() is Outcome.DONE, run.text
-            with opened(cut_off, moved.name) as context:
-                assert context.connections.machines_down(moved) == [one.name for one in moved.control_plane]
-            gone = start(destroy(moved, through), moved, through)
-            assert gone.wait() is Outcome.DONE, gone.text
+            with opened(cut_off, topology.name) as context:
+                assert context.connections.machines_down(topology) == [
+                    machine.name for machine in topology.control_plane
+                ]
+            destroy_run = start(destroy(topology, via_jump_host), topology, via_jump_host)
+            assert destroy_run.wait() is Outcome.DONE, destroy_run.text
     finally:
         lifecycle.down(state)

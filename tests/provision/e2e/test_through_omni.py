@@ -1,4 +1,7 @@
-"""The whole road through Omni: machines join it, it makes the cluster, goes away in the middle, and lets all go."""
+"""The life cycle of an Omni-managed cluster: bring-up during an Omni outage, maintenance and destroy.
+
+The tests share one cluster and run in order.
+"""
 
 from __future__ import annotations
 
@@ -51,21 +54,21 @@ AWAY_S = 6.0
 
 @pytest.fixture(scope="module")
 def moved(tmp_path_factory: pytest.TempPathFactory) -> Topology:
-    """The reference cluster; Omni is given two of its workers by name, and takes the third by its class."""
-    chosen = MachineGroup(name="archive", technology="machine-class", machines=("worker-3",))
+    """The reference cluster, with two workers listed by name and the third selected by a machine class."""
+    machine_class = MachineGroup(name="archive", technology="machine-class", machines=("worker-3",))
     spec = Path(moved_reference(tmp_path_factory.mktemp("spec")).origin)
     if needs.vendor("vault"):
         spec.write_text(spec.read_text().replace(IMAGES["bao"], IMAGES["vault"]))
-    return load(spec).with_component(chosen)
+    return load(spec).with_component(machine_class)
 
 
 @pytest.fixture(scope="module")
 def managed(moved: Topology, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Target]:
-    """An embedded world whose racked machines boot from Omni's media, with the vendors' programs where installed."""
+    """An emulated cluster whose on-premises machines boot from Omni media. Uses vendor binaries if installed."""
     state = tmp_path_factory.mktemp("managed") / "state"
     with needs.on_path(*needs.IN_CI):
         target = lifecycle.up(Path(moved.origin), state=state, mode="omni")
-    # Three real API servers take minutes to start beside other tests.
+    # Three real API servers take minutes to start while other tests run.
     yield replace(target, patience=replace(target.patience, machine_running=900.0, kubernetes_api=900.0))
     lifecycle.down(state)
 
@@ -86,9 +89,9 @@ def test_the_cluster_comes_up_although_runner_and_omni_go_away_in_the_middle(
             control.call("/fault", {"fault": "fail", "component": "omni"})
             threading.Timer(AWAY_S, control.call, ("/fault", {"fault": "heal", "component": "omni"})).start()
     assert run.wait() is Outcome.DONE, run.text
-    claims = run.results()["verify/claims"]["claims"]
-    assert isinstance(claims, list) and len(claims) >= 20
-    assert all(claim["holds"] for claim in claims)
+    checks = run.results()["verify/claims"]["claims"]
+    assert isinstance(checks, list) and len(checks) >= 20
+    assert all(check["holds"] for check in checks)
 
 
 def test_it_runs_on_the_real_control_plane_and_vault(moved: Topology, managed: Target) -> None:
@@ -111,9 +114,9 @@ def test_the_join_token_is_worth_nothing_and_no_key_of_the_cluster_is_ours(
         assert TALOS_SECRETS not in context.strongbox
         name = _token_name(moved.name, context.ownership.owner_id())
         with context.connections.omni() as omni:
-            made = [one for one in omni.resources(types.JOIN_TOKEN) if one.spec.name == name]
-    assert token in [one.id for one in made]
-    assert all(one.spec.revoked for one in made), "also the one whose runner was killed"
+            created = [item for item in omni.resources(types.JOIN_TOKEN) if item.spec.name == name]
+    assert token in [item.id for item in created]
+    assert all(item.spec.revoked for item in created), "also the one whose runner was killed"
     for path in managed.cluster_directory(moved.name).rglob("*"):
         if path.is_file():
             assert token.encode() not in path.read_bytes(), path
@@ -124,17 +127,17 @@ def test_the_cluster_is_watched_and_used_through_omni(
 ) -> None:
     with (
         opened(managed, moved.name) as context,
-        watching(moved, managed, context.strongbox, omni=management_call(managed)) as seen,
+        watching(moved, managed, context.strongbox, omni=management_call(managed)) as monitor,
     ):
-        answers = {(probe.kind, probe.component): probe.ask() for probe in seen.probes()}
-    assert len(answers) == 6 + 6 + 3 + 2 + 3 + 3 + 1 + 3 + 3, (
+        results = {(probe.kind, probe.component): probe.ask() for probe in monitor.probes()}
+    assert len(results) == 6 + 6 + 3 + 2 + 3 + 3 + 1 + 3 + 3, (
         "machines, mesh, etcd, API and Nodes, Vault, chains, Omni, disks, large packets"
     )
-    assert (answers["width", "worker-1"], "nvme0n1" in answers["disks", "worker-1"]["disks"]) == (
+    assert (results["width", "worker-1"], "nvme0n1" in results["disks", "worker-1"]["disks"]) == (
         {"large": True},
         True,
     )
-    assert answers["kubernetes-api", "kubernetes-api"] == {"endpoint": "omni"}
+    assert results["kubernetes-api", "kubernetes-api"] == {"endpoint": "omni"}
     credentials(Path(moved.origin), str(managed.directory / "target.json"), tmp_path)
     with connect(Secret((tmp_path / "kubeconfig").read_text(), name="kubeconfig")) as api:
         assert len(api.list("v1", "Node")) == 6
@@ -145,38 +148,41 @@ def test_a_machine_that_only_omni_does_not_reach_is_not_taken_for_lost(
     moved: Topology, managed: Target, tmp_path: Path
 ) -> None:
     control = Control.of(managed.directory)
-    struck = []
+    injected = []
 
-    def strike(seconds: float, *_: object) -> None:
-        if seconds > 5.0 and not struck:
-            struck.append(control.call("/fault", {"fault": "unlink", "component": "worker-1"}))
+    def inject_once(seconds: float, *_: object) -> None:
+        if seconds > 5.0 and not injected:
+            injected.append(control.call("/fault", {"fault": "unlink", "component": "worker-1"}))
 
     try:
-        incident = watch(moved, managed, tmp_path, seconds=60.0, interval_s=1.0, progress=strike)
+        incident = watch(moved, managed, tmp_path, seconds=60.0, interval_s=1.0, progress=inject_once)
     finally:
         control.call("/fault", {"fault": "heal"})
     until(lambda: plan_bringup(moved, managed).empty, "Omni to reach the machine again", 120.0, pause_s=1.0)
-    told = document(explained(incident, parameters=Parameters.embedded()), incident.timeline, moved)
-    assert (told["causes"][0]["kind"], told["causes"][0]["components"]) == ("omni-link", ["worker-1"])
+    diagnosis = document(explained(incident, parameters=Parameters.embedded()), incident.timeline, moved)
+    assert (diagnosis["causes"][0]["kind"], diagnosis["causes"][0]["components"]) == (
+        "omni-link",
+        ["worker-1"],
+    )
 
 
 @pytest.mark.nightly
 def test_what_somebody_changes_in_omni_is_a_drift(moved: Topology, managed: Target) -> None:
     assert plan_bringup(moved, managed).empty
     with opened(managed, moved.name) as context, context.connections.omni() as omni:
-        patch = next(one for one in omni.resources(types.CONFIG_PATCH) if "zone: dc-1" in one.spec.data)
+        patch = next(item for item in omni.resources(types.CONFIG_PATCH) if "zone: dc-1" in item.spec.data)
         before = patch.spec.data
         patch.spec.data = before.replace("zone: dc-1", "zone: dc-2")
         omni.update(patch, patch.spec)
-        found = drift(moved, managed)
-        (difference,) = [one for one in found.differences if one.step == "omni/cluster"]
+        report = drift(moved, managed)
+        (difference,) = [item for item in report.differences if item.step == "omni/cluster"]
         assert difference.text.startswith(f"ConfigPatches {patch.id} ") and ": meshlab@" in difference.text
         assert "changed it at 20" in difference.text
         edits = plan_bringup(moved, managed).edits["omni/cluster"]
         assert [(edit.there, edit.wanted) for edit in edits] == [("dc-2", "dc-1")]
-        there = omni.get(types.CONFIG_PATCH, patch.id)
-        there.spec.data = before
-        omni.update(there, there.spec)
+        current = omni.get(types.CONFIG_PATCH, patch.id)
+        current.spec.data = before
+        omni.update(current, current.spec)
 
 
 @pytest.mark.nightly
@@ -184,25 +190,25 @@ def test_a_master_whose_instance_is_gone_is_replaced(moved: Topology, managed: T
     address = moved.machine("master-3").address
     with opened(managed, moved.name) as context:
         aws = context.connections.aws.client("ec2")
-        gone = [living(context)[address]]
-        aws.modify_instance_attribute(InstanceId=gone[0], DisableApiTermination={"Value": False})
-        aws.terminate_instances(InstanceIds=gone)
-        aws.get_waiter("instance_terminated").wait(InstanceIds=gone, WaiterConfig={"Delay": 1})
+        instance_ids = [living(context)[address]]
+        aws.modify_instance_attribute(InstanceId=instance_ids[0], DisableApiTermination={"Value": False})
+        aws.terminate_instances(InstanceIds=instance_ids)
+        aws.get_waiter("instance_terminated").wait(InstanceIds=instance_ids, WaiterConfig={"Delay": 1})
     plan = plan_bringup(moved, managed)
-    made = [step for step in plan if plan.actions[step.id] is Action.CREATE]
-    assert "aws/master-3" in [step.id for step in made], "a new instance"
-    assert not any(step.irreversible for step in made), "nothing is founded again"
+    created = [step for step in plan if plan.actions[step.id] is Action.CREATE]
+    assert "aws/master-3" in [step.id for step in created], "a new instance"
+    assert not any(step.irreversible for step in created), "nothing is founded again"
     run = start(plan, moved, managed)
     assert run.wait() is Outcome.DONE, run.text
     with opened(managed, moved.name) as context, context.connections.omni() as omni:
-        there = [one for one in omni.machines() if is_at(one, address)]
-        assert [one.spec.connected for one in there] == [True], "the one that is gone is forgotten"
+        current = [item for item in omni.machines() if is_at(item, address)]
+        assert [item.spec.connected for item in current] == [True], "the one that is gone is forgotten"
         tokens = [
-            one.spec
-            for one in omni.resources(types.JOIN_TOKEN)
-            if one.spec.name.startswith(_token_name(moved.name, ""))
+            item.spec
+            for item in omni.resources(types.JOIN_TOKEN)
+            if item.spec.name.startswith(_token_name(moved.name, ""))
         ]
-    assert tokens and all(one.revoked for one in tokens)
+    assert tokens and all(item.revoked for item in tokens)
 
 
 @pytest.mark.nightly
@@ -216,7 +222,7 @@ def test_a_master_is_rebooted_through_omni(moved: Topology, managed: Target) -> 
 
 
 def sealed_at_once(target: Target, cluster: str, over: threading.Event, most: list[int]) -> None:
-    """Notes how many Vault pods are sealed, look after look; one that is on its way down or up says nothing."""
+    """Record the number of sealed Vault pods at each poll. Unreachable pods are not counted."""
     with opened(target, cluster) as context:
         while not over.wait(0.2):
             sealed = 0
@@ -230,13 +236,13 @@ def sealed_at_once(target: Target, cluster: str, over: threading.Event, most: li
 def test_omni_upgrades_talos_and_never_finds_a_second_vault_pod_sealed(
     moved: Topology, managed: Target
 ) -> None:
-    """Vault's disruption budget holds the next master back, also while nobody follows."""
+    """Vault's disruption budget blocks the next drain, even while the runner is dead."""
     newer = replace(moved, versions=replace(moved.versions, talos="v1.13.10"))
     plan = plan_upgrade(newer, managed, "talos")
     assert plan.mode == "omni"
-    over = threading.Event()
-    most = [0]
-    watch = threading.Thread(target=sealed_at_once, args=(managed, moved.name, over, most))
+    stop = threading.Event()
+    sealed_counts = [0]
+    watch = threading.Thread(target=sealed_at_once, args=(managed, moved.name, stop, sealed_counts))
     watch.start()
     try:
         kill_runner_at(start(plan, newer, managed), "vault/kept-unsealed")
@@ -244,14 +250,14 @@ def test_omni_upgrades_talos_and_never_finds_a_second_vault_pod_sealed(
         run = start_or_attach(plan, newer, managed)
         assert run.wait() is Outcome.DONE, run.text
     finally:
-        over.set()
+        stop.set()
         watch.join()
-    assert max(most) == 1, "each came back sealed, and was unsealed before the next one went"
+    assert max(sealed_counts) == 1, "each came back sealed, and was unsealed before the next one went"
     assert run.results()["vault/voters-after"]["voters"]
     timeline = run.timeline()
-    away = run.results()["omni/talos-upgraded"]["away"]
-    assert isinstance(away, dict)
-    assert all(State.BOOTING in [interval.state for interval in timeline.of(name)] for name in away)
+    downtime = run.results()["omni/talos-upgraded"]["away"]
+    assert isinstance(downtime, dict)
+    assert all(State.BOOTING in [interval.state for interval in timeline.of(name)] for name in downtime)
     assert plan_upgrade(newer, managed, "talos").empty
 
 
@@ -271,5 +277,5 @@ def test_destroy_gives_the_cluster_up_and_leaves_nothing(moved: Topology, manage
     assert run.results()["verify/nothing-left"]["holds"] is True
     with opened(managed, moved.name) as context, context.connections.omni() as omni:
         assert omni.resources(types.CLUSTER) == []
-        left = {machine.spec.network.hostname for machine in omni.machines()}
-        assert len(left) == len(moved.workers), "racked machines stay joined, free for another cluster"
+        remaining = {machine.spec.network.hostname for machine in omni.machines()}
+        assert len(remaining) == len(moved.workers), "racked machines stay joined, free for another cluster"

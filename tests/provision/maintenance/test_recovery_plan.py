@@ -1,4 +1,4 @@
-"""A recovery of etcd is planned only where nothing else helps, and says what else would."""
+"""An etcd recovery is planned only as a last resort. Otherwise the error names the alternative."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ from meshlab.provision.systems.talos.maintenance.recovering import copies
 
 @pytest.fixture
 def say(cluster: Topology, monkeypatch: pytest.MonkeyPatch) -> object:
-    """Lets the masters say of their etcd: silent, empty, data up to an entry, or that it serves."""
+    """A function that sets each node's etcd state: "silent", "empty", "serves", or an applied index."""
 
-    def told(*states: int | str) -> None:
-        masters = [
+    def stub_states(*states: int | str) -> None:
+        nodes = [
             Master(
                 machine,
                 answers=state != "silent",
@@ -38,13 +38,13 @@ def say(cluster: Topology, monkeypatch: pytest.MonkeyPatch) -> object:
             )
             for machine, state in zip(cluster.control_plane, states, strict=True)
         ]
-        monkeypatch.setattr(recover, "_asked", lambda *_: masters)
+        monkeypatch.setattr(recover, "_asked", lambda *_: nodes)
 
-    return told
+    return stub_states
 
 
 @pytest.mark.parametrize(
-    ("states", "lost", "why"),
+    ("states", "lost", "message"),
     [
         (("serves", "serves", "silent"), ["master-3"], "has quorum"),
         (
@@ -60,10 +60,15 @@ def say(cluster: Topology, monkeypatch: pytest.MonkeyPatch) -> object:
     ],
 )
 def test_where_there_is_another_way_it_is_named(
-    states: tuple[int | str, ...], lost: list[str], why: str, say: object, cluster: Topology, target: Target
+    states: tuple[int | str, ...],
+    lost: list[str],
+    message: str,
+    say: object,
+    cluster: Topology,
+    target: Target,
 ) -> None:
     say(*states)  # type: ignore[operator]
-    with pytest.raises(CannotPlan, match=why):
+    with pytest.raises(CannotPlan, match=message):
         plan_recovery(cluster, target, lost)
 
 
@@ -72,9 +77,9 @@ def test_the_newest_copy_is_saved_before_anything_is_emptied(
 ) -> None:
     say("empty", 391, "silent")  # type: ignore[operator]
     plan = plan_recovery(cluster, target, ["master-3"])
-    at = {machine.name: machine.address for machine in cluster.machines}
-    assert plan["etcd/save"].settings == {"address": at["master-2"]}
-    assert plan["etcd/recover"].settings["address"] == at["master-2"]
+    addresses = {machine.name: machine.address for machine in cluster.machines}
+    assert plan["etcd/save"].settings == {"address": addresses["master-2"]}
+    assert plan["etcd/recover"].settings["address"] == addresses["master-2"]
     assert all(
         "etcd/save" in plan.ancestors(step.id) for step in plan if step.operation == "talos.empty-etcd"
     )
@@ -101,7 +106,7 @@ def test_a_copy_that_was_saved_is_named_as_the_saving_said(
     say: object, cluster: Topology, target: Target
 ) -> None:
     say("empty", "empty", "empty")  # type: ignore[operator]
-    database = bytes(16) + bytes.fromhex("edda0ced") + bytes(4076)  # a page of bbolt, by its magic
+    database = bytes(16) + bytes.fromhex("edda0ced") + bytes(4076)  # one page with bbolt's magic number
     with opened(target, cluster.name) as context:
         copies(context).keep("etcd-20261220T151216Z", [database, hashlib.sha256(database).digest()])
 

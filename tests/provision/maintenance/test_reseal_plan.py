@@ -1,4 +1,4 @@
-"""The way to another seal is planned from where Vault's pods are; and what is planned for HashiCorp's images."""
+"""Planning Vault seal migrations from the pods' current state, and planning for HashiCorp Vault images."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ ON_ITS_WAY = Seal("awskms", True, True)
 
 
 def drafted(cluster: Topology, target: Target, **changes: str) -> Draft:
-    workload = next(one for one in cluster.workloads if one.role == "vault")
+    workload = next(candidate for candidate in cluster.workloads if candidate.role == "vault")
     return Draft(cluster.with_component(replace(workload, **{"image": IMAGE, **changes})), target)
 
 
 def planned(draft: Draft, *seals: Seal | None, half_way: bool = False) -> Plan:
-    """The first pod leads; one without a seal is silent."""
+    """Plan for pods with these seals. The first pod is the leader, and None means unreachable."""
     workload = draft.vault()
     assert workload is not None
     pods = [
@@ -43,7 +43,10 @@ def planned(draft: Draft, *seals: Seal | None, half_way: bool = False) -> Plan:
         for n, seal in enumerate(seals)
     ]
     return planner.planned(
-        draft.topology, draft.target, "test", lambda own, _: steps(own, workload, pods, half_way=half_way)
+        draft.topology,
+        draft.target,
+        "test",
+        lambda builder, _: steps(builder, workload, pods, half_way=half_way),
     )
 
 
@@ -85,20 +88,22 @@ def test_a_migration_that_got_no_further_than_a_standby_is_taken_back_without_on
 def test_the_guard_counts_vault_alone_and_with_the_pod_that_the_plan_opens_first(
     cluster: Topology, target: Target
 ) -> None:
-    def away(machine: str) -> Guard:
+    def make_guard_without(machine: str) -> Guard:
         def members(group: RaftGroup) -> Members:
             return Members(frozenset(group.voters), frozenset({machine}))
 
         return Guard(cluster, members=members)
 
     plan = planned(drafted(cluster, target, seal="awskms"), OPEN, OPEN, ON_ITS_WAY, half_way=True)
-    verdicts = [verdict for verdict in away("master-3").verdicts(plan) if verdict.ruling != "untouched"]
+    verdicts = [
+        verdict for verdict in make_guard_without("master-3").verdicts(plan) if verdict.ruling != "untouched"
+    ]
     assert [(verdict.ruling, verdict.group) for verdict in verdicts] == [("safe", "vault")] * 6
-    assert away("master-1").refusals(plan)[0].step == "vault/migrating-vault-2"
+    assert make_guard_without("master-1").refusals(plan)[0].step == "vault/migrating-vault-2"
 
 
 @pytest.mark.parametrize(
-    ("changes", "seals", "why"),
+    ("changes", "seals", "message"),
     [
         ({}, (OPEN, OPEN, OPEN), "already uses the shamir"),
         (
@@ -116,9 +121,9 @@ def test_the_guard_counts_vault_alone_and_with_the_pod_that_the_plan_opens_first
     ],
 )
 def test_where_there_is_no_way_it_is_said_why(
-    cluster: Topology, target: Target, changes: dict[str, str], seals: tuple[Seal, ...], why: str
+    cluster: Topology, target: Target, changes: dict[str, str], seals: tuple[Seal, ...], message: str
 ) -> None:
-    with pytest.raises(CannotPlan, match=why):
+    with pytest.raises(CannotPlan, match=message):
         planned(drafted(cluster, target, **changes), *seals)
 
 
@@ -129,21 +134,21 @@ def test_no_keys_are_changed_between_two_seals(cluster: Topology, target: Target
 
 
 def test_a_copy_is_known_by_its_seal_although_the_shares_stay_the_same(target: Target) -> None:
-    box = context(target).strongbox
-    box.put(keys.INIT_REPLY, Secret(json.dumps({"keys_base64": ["YQ=="], "root_token": "t"})))
-    marks = []
-    offered = []
-    for _ in range(3):  # to the key, back, and to another key
-        marks.append(keys.mark(keys.good(box)))
-        offered.append(bool(keys.shares(box)))
-        opens = [keys.same_seal(box, keys.find(box, mark)) for mark in marks]
-        keys.migrated(box)
-    assert (offered, opens) == ([True, False, True], [True, False, True])
-    assert not any(keys.same_seal(box, keys.find(box, mark)) for mark in marks)
+    store = context(target).strongbox
+    store.put(keys.INIT_REPLY, Secret(json.dumps({"keys_base64": ["YQ=="], "root_token": "t"})))
+    key_ids = []
+    has_shares = []
+    for _ in range(3):  # to KMS, back to Shamir, and to a new KMS key
+        key_ids.append(keys.mark(keys.good(store)))
+        has_shares.append(bool(keys.shares(store)))
+        restorable = [keys.same_seal(store, keys.find(store, mark)) for mark in key_ids]
+        keys.migrated(store)
+    assert (has_shares, restorable) == ([True, False, True], [True, False, True])
+    assert not any(keys.same_seal(store, keys.find(store, mark)) for mark in key_ids)
 
 
 def test_the_image_says_which_server_a_configuration_is_for(cluster: Topology, target: Target) -> None:
-    """`versions` of the reference cluster says OpenBao; Vault ignores an audit stanza, and OpenBao needs one."""
+    """The reference spec's `versions` names OpenBao, which needs an audit stanza. Vault ignores that stanza."""
     draft = drafted(cluster, target)
     vault_steps(draft)
     (step,) = (step for step in draft.steps if step.id == "kubernetes/vault-config")

@@ -1,4 +1,4 @@
-"""Machines leave a cluster by a plan: who may, in which order, and what the guard says to it."""
+"""Retirement plans: eligible machines, step order and quorum guard verdicts."""
 
 from __future__ import annotations
 
@@ -19,23 +19,25 @@ from meshlab.provision.state.connections import Connections
 
 @pytest.fixture
 def grown(cluster: Topology) -> Topology:
-    """The reference cluster with a fourth master and a fourth worker that hold nobody's data."""
-    master = cluster.machine("master-1")
+    """The reference cluster with an extra control-plane node and worker that host no workload."""
+    control_plane_node = cluster.machine("master-1")
     worker = cluster.machine("worker-1")
-    more = cluster.with_component(replace(master, name="master-4", address="10.20.1.12"))
-    return more.with_component(replace(worker, name="worker-4", address="10.40.0.14"))
+    extended = cluster.with_component(replace(control_plane_node, name="master-4", address="10.20.1.12"))
+    return extended.with_component(replace(worker, name="worker-4", address="10.40.0.14"))
 
 
 @pytest.fixture
 def down(monkeypatch: pytest.MonkeyPatch) -> Callable[..., None]:
-    """Says which machines do not answer; all masters are in etcd."""
-    monkeypatch.setattr(retire, "_members", lambda now: [m.address for m in now.topology.control_plane])
+    """A function that marks machines as unreachable. All control-plane nodes are etcd members."""
+    monkeypatch.setattr(
+        retire, "_members", lambda observed: [machine.address for machine in observed.topology.control_plane]
+    )
 
-    def told(*silent: str) -> None:
+    def stub_unreachable(*silent: str) -> None:
         monkeypatch.setattr(Connections, "machines_down", lambda *_: silent)
 
-    told()
-    return told
+    stub_unreachable()
+    return stub_unreachable
 
 
 def test_a_master_is_emptied_before_it_is_forgotten_and_its_instance_goes_last(
@@ -93,7 +95,7 @@ def test_who_is_gone_for_good_is_only_forgotten(
 
 
 @pytest.mark.parametrize(
-    ("machines", "lost", "why"),
+    ("machines", "lost", "message"),
     [
         (["worker-1"], [], "worker-1 holds the data of solana.* another machine"),
         (["master-1"], [], "master-1 holds the data of vault-server"),
@@ -102,11 +104,16 @@ def test_who_is_gone_for_good_is_only_forgotten(
     ],
 )
 def test_who_may_not_leave_is_told_why(
-    machines: list[str], lost: list[str], why: str, grown: Topology, target: Target, down: Callable[..., None]
+    machines: list[str],
+    lost: list[str],
+    message: str,
+    grown: Topology,
+    target: Target,
+    down: Callable[..., None],
 ) -> None:
-    more = grown.with_component(replace(grown.machine("master-4"), name="master-5", address="10.20.1.13"))
-    with pytest.raises(CannotPlan, match=why):
-        plan_retirement(more, target, machines, lost)
+    extended = grown.with_component(replace(grown.machine("master-4"), name="master-5", address="10.20.1.13"))
+    with pytest.raises(CannotPlan, match=message):
+        plan_retirement(extended, target, machines, lost)
 
 
 def test_only_a_machine_that_leaves_is_lost(

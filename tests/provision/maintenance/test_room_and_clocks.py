@@ -1,4 +1,4 @@
-"""Plans for a full system volume and for clocks that are off: only where they help, and never at the cost of data."""
+"""EPHEMERAL wipes and clock fixes are planned only if they help and lose no data."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ CLOCKS = Asked(mend_clocks=True)
 
 
 def volume(path: str, node: str = "") -> dict[str, Any]:
-    named = {"matchExpressions": [{"key": "kubernetes.io/hostname", "values": [node]}]}
-    pinned = {"nodeAffinity": {"required": {"nodeSelectorTerms": [named]}}} if node else {}
+    selector = {"matchExpressions": [{"key": "kubernetes.io/hostname", "values": [node]}]}
+    pinned = {"nodeAffinity": {"required": {"nodeSelectorTerms": [selector]}}} if node else {}
     return {"metadata": {"name": "data"}, "spec": {"local" if node else "hostPath": {"path": path}, **pinned}}
 
 
@@ -45,10 +45,10 @@ def test_a_master_is_emptied_after_a_copy_and_taken_out_by_the_others(
 ) -> None:
     given(monkeypatch, FULL, [volume("/var/mnt/vault", "master-1"), volume("/var/local/db", "master-2")])
     plan = ROOM.plan(cluster, target)
-    save, _, empty = plan.steps[:3]
-    assert save.settings["address"] == MASTERS[1] and save.id in plan.ancestors(empty.id)
-    assert list(empty.settings["control_plane"]) == list(MASTERS[1:])
-    assert "vault/voters-after-master-1" in plan.descendants(empty.id) and Asked.of(plan, cluster) == ROOM
+    save, _, wipe = plan.steps[:3]
+    assert save.settings["address"] == MASTERS[1] and save.id in plan.ancestors(wipe.id)
+    assert list(wipe.settings["control_plane"]) == list(MASTERS[1:])
+    assert "vault/voters-after-master-1" in plan.descendants(wipe.id) and Asked.of(plan, cluster) == ROOM
 
 
 def test_a_clock_is_seen_to_be_right_before_anything_goes_on(
@@ -61,7 +61,7 @@ def test_a_clock_is_seen_to_be_right_before_anything_goes_on(
 
 
 @pytest.mark.parametrize(
-    ("asked", "there", "why"),
+    ("plan_request", "state", "message"),
     [
         (ROOM, (None,), "master-1 is unreachable"),
         (ROOM, (Troubles({"/var": 0.4}, 0.0),), "no wipe .* master-1 .* 40%"),
@@ -79,11 +79,16 @@ def test_a_clock_is_seen_to_be_right_before_anything_goes_on(
     ],
 )
 def test_where_it_would_not_help_or_would_lose_something_the_plan_says_why(
-    asked: Asked, there: Any, why: str, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+    plan_request: Asked,
+    state: Any,
+    message: str,
+    cluster: Topology,
+    target: Target,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    given(monkeypatch, *there)
-    with pytest.raises(CannotPlan, match=why):
-        asked.plan(cluster, target)
+    given(monkeypatch, *state)
+    with pytest.raises(CannotPlan, match=message):
+        plan_request.plan(cluster, target)
 
 
 def test_through_omni_a_machine_is_retired_instead(

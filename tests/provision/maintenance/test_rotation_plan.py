@@ -1,4 +1,4 @@
-"""The plan of another certificate authority: who is told when, and who rotates where it is not us."""
+"""Step order and preconditions of CA and JWT rotation plans."""
 
 from __future__ import annotations
 
@@ -34,12 +34,12 @@ def test_vault_and_the_systems_pods_know_the_new_authority_before_the_old_one_go
         context.strongbox.change(keys)
     plan = plan_rotation(cluster, target, "kubernetes")
     assert "strongbox/kubernetes-issuing" in plan.descendants("vault/sign-in-accepted")
-    told = {"kubernetes/system-pods", *(f"vault/voters-after-vault-{number}" for number in range(3))}
-    assert told <= plan.ancestors("strongbox/kubernetes-alone")
+    pod_updates = {"kubernetes/system-pods", *(f"vault/voters-after-vault-{number}" for number in range(3))}
+    assert pod_updates <= plan.ancestors("strongbox/kubernetes-alone")
     assert "vault/restart-vault-1" in plan.descendants("vault/voters-after-vault-0")
     assert {verdict.ruling for verdict in Guard(cluster).verdicts(plan)} == {"untouched", "safe"}
     refused = Guard(cluster, lambda: ["master-3"]).refusals(plan)
-    assert [(one.step, one.group) for one in refused] == [
+    assert [(refusal.step, refusal.group) for refusal in refused] == [
         (f"vault/restart-vault-{n}", "vault") for n in (0, 1)
     ]
     assert Asked.of(plan, cluster).command("a.yaml") == "meshlab apply a.yaml --rotate-ca kubernetes"
@@ -64,10 +64,10 @@ def test_a_new_engine_secret_is_made_once_and_applied_before_the_node_starts_ane
     with opened(target, cluster.name) as context:
         context.strongbox.put(JWT, Secret("former", name="jwt"))
         plan = jwt.plan_jwt(cluster, target)
-        make = operation_for(plan["strongbox/jwt"])
-        assert isinstance(make.probe(context), Absent)
-        make.perform(context)
-        assert make.probe(context) == Found() and len(context.strongbox.need(JWT).reveal()) == 64
+        generate = operation_for(plan["strongbox/jwt"])
+        assert isinstance(generate.probe(context), Absent)
+        generate.perform(context)
+        assert generate.probe(context) == Found() and len(context.strongbox.need(JWT).reveal()) == 64
     assert [step.id for step in plan][1:] == [
         "kubernetes/ethereum-jwt",
         "chains/end-ethereum",

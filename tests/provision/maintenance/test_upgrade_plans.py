@@ -1,4 +1,4 @@
-"""Plans that upgrade a running cluster: who goes when, which paths are refused, and the command that means them."""
+"""Upgrade plans: node order, supported version paths, warnings and resume commands."""
 
 from __future__ import annotations
 
@@ -57,16 +57,18 @@ def test_nothing_of_kubernetes_is_ever_newer_than_an_api_server(cluster: Topolog
 
 
 @pytest.mark.parametrize(
-    ("there", "wanted", "why"),
+    ("current", "desired", "message"),
     [
         ("v1.13.9", "v1.13.8", "downgrades"),
         ("v1.11.6", "v1.13.9", r"latest 1\.12 patch"),
         ("v1.13.9", "v2.0.0", "skip a minor"),
     ],
 )
-def test_a_path_that_nobody_supports_is_refused_with_the_way(there: str, wanted: str, why: str) -> None:
-    with pytest.raises(CannotPlan, match=f"^master-2 runs Talos {there}, .* {wanted}: .*{why}"):
-        refuse_path("Talos", {"master-1": wanted, "master-2": there}, wanted)
+def test_a_path_that_nobody_supports_is_refused_with_the_way(
+    current: str, desired: str, message: str
+) -> None:
+    with pytest.raises(CannotPlan, match=f"^master-2 runs Talos {current}, .* {desired}: .*{message}"):
+        refuse_path("Talos", {"master-1": desired, "master-2": current}, desired)
 
 
 def test_a_patch_and_the_next_minor_release_are_upgrades() -> None:
@@ -88,8 +90,8 @@ def test_omni_is_asked_only_when_no_reboot_of_one_machine_could_take_a_quorum(
     assert {"vault/voters-before", "kubernetes/vault-budget"} <= plan.ancestors("omni/talos-version")
     assert {"omni/talos-upgraded", "vault/kept-unsealed"} <= plan.ancestors("vault/voters-after")
     assert "omni/talos-upgraded" not in plan.ancestors("vault/kept-unsealed"), "it unseals meanwhile"
-    whole = {one.step: one for one in Guard(cluster).verdicts(plan)}["omni/talos-version"]
-    assert whole.ruling == "safe" and {(one.group, one.meanwhile) for one in whole.margins} == {
+    verdict = {item.step: item for item in Guard(cluster).verdicts(plan)}["omni/talos-version"]
+    assert verdict.ruling == "safe" and {(item.group, item.meanwhile) for item in verdict.margins} == {
         ("etcd", 0),
         ("vault", 0),
     }
@@ -99,36 +101,36 @@ def test_omni_is_asked_only_when_no_reboot_of_one_machine_could_take_a_quorum(
 
 def test_machines_that_omni_upgrades_are_away_one_after_the_other(cluster: Topology, target: Target) -> None:
     timeline = planned(plan_upgrade(cluster, replace(target, mode="omni"), "talos", looked=False), cluster)
-    away = sorted(
+    downtimes = sorted(
         (interval.start, interval.end)
         for machine in cluster.machines
         for interval in timeline.of(machine.name)
         if interval.state is State.BOOTING
     )
-    assert len(away) == 6
-    assert all(before[1] <= after[0] for before, after in pairwise(away))
+    assert len(downtimes) == 6
+    assert all(before[1] <= after[0] for before, after in pairwise(downtimes))
 
 
 def test_what_can_still_go_wrong_is_said_before_an_upgrade_through_omni_is_approved(
     cluster: Topology, target: Target
 ) -> None:
-    """Talos drains by itself before 1.13, and reboots after 5 minutes whatever the budget says."""
+    """Before 1.13, Talos drains the node itself, and reboots after 5 minutes regardless of disruption budgets."""
     older = replace(cluster, versions=replace(cluster.versions, talos="v1.12.11", kubernetes="v1.35.4"))
-    sealed_by_a_key = tuple(
-        replace(one, seal="awskms") if isinstance(one, Workload) else one for one in cluster.components
+    with_kms_seal = tuple(
+        replace(item, seal="awskms") if isinstance(item, Workload) else item for item in cluster.components
     )
-    told = {}
+    warnings = {}
     for name, topology in (
         ("held", cluster),
         ("late", older),
-        ("none", replace(cluster, components=sealed_by_a_key)),
+        ("none", replace(cluster, components=with_kms_seal)),
     ):
         plan = plan_upgrade(topology, replace(target, mode="omni"), "talos", looked=False)
-        told[name] = cautions(plan)
+        warnings[name] = cautions(plan)
         assert Plan.from_dict(plan.to_dict()).hash == plan.hash
-    assert told["held"] != told["late"] and "5 minutes" in told["late"][0]
-    assert "Vault" not in told["none"][0]
-    assert all("Omni controls the order" in lines[0] for lines in told.values())
+    assert warnings["held"] != warnings["late"] and "5 minutes" in warnings["late"][0]
+    assert "Vault" not in warnings["none"][0]
+    assert all("Omni controls the order" in lines[0] for lines in warnings.values())
 
 
 def test_a_plan_tells_the_command_that_goes_on_with_it(cluster: Topology, target: Target) -> None:
@@ -143,21 +145,21 @@ def test_a_plan_tells_the_command_that_goes_on_with_it(cluster: Topology, target
         (plan_reboot(cluster, target, ["master-2", "worker-1"]), "--reboot master-2 --reboot worker-1"),
     ):
         assert Asked.of(plan, cluster).command("a.yaml") == f"meshlab apply a.yaml {options}"
-    gone = destroy(cluster, target, leave_out=("worker-2",), looked=False)
-    assert Asked.of(gone, cluster).command("a.yaml") == "meshlab destroy a.yaml --leave-out worker-2"
-    assert upgraded(gone) is None
+    destroy_plan = destroy(cluster, target, leave_out=("worker-2",), looked=False)
+    assert Asked.of(destroy_plan, cluster).command("a.yaml") == "meshlab destroy a.yaml --leave-out worker-2"
+    assert upgraded(destroy_plan) is None
 
 
 def test_two_things_are_not_planned_at_once() -> None:
-    for asked, why in (
+    for options, message in (
         ({"destroy": True, "reboot": ("master-1",)}, "--reboot.*combined.*--destroy"),
         ({"destroy": True, "upgrade": "talos"}, "--upgrade.*combined.*--destroy"),
         ({"reboot": ("master-1",), "upgrade": "talos"}, "--reboot.*combined.*--upgrade"),
         ({"lost": ("master-1",)}, "--lost.*--retire"),
         ({"leave_out": ("worker-1",)}, "--leave-out.*--destroy"),
     ):
-        with pytest.raises(InputError, match=why):
-            Asked(**asked)  # type: ignore[arg-type]
+        with pytest.raises(InputError, match=message):
+            Asked(**options)  # type: ignore[arg-type]
 
 
 def test_an_upgrade_is_of_the_version_in_the_spec(cluster: Topology, target: Target) -> None:

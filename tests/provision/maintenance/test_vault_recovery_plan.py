@@ -1,4 +1,4 @@
-"""A recovery of Vault is planned only where its pods cannot find a leader by themselves."""
+"""A Vault recovery is planned only if the pods cannot elect a leader without it."""
 
 from __future__ import annotations
 
@@ -13,12 +13,11 @@ from meshlab.provision.plan.draft import CannotPlan
 
 
 def say(monkeypatch: pytest.MonkeyPatch, *states: str) -> None:
-    """Lets the pods be as said: they lead, have data, are empty, or silent."""
     monkeypatch.setattr(Situation, "vault", lambda _, pods: dict(zip(pods, states, strict=True)))
 
 
 @pytest.mark.parametrize(
-    ("states", "why"),
+    ("states", "message"),
     [
         (("has data", "leads", "silent"), "has quorum .vault-1"),
         (("has data", "silent", "empty"), "vault-1: unreachable"),
@@ -27,10 +26,10 @@ def say(monkeypatch: pytest.MonkeyPatch, *states: str) -> None:
     ],
 )
 def test_where_there_is_another_way_it_is_named(
-    states: tuple[str, ...], why: str, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+    states: tuple[str, ...], message: str, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     say(monkeypatch, *states)
-    with pytest.raises(CannotPlan, match=why):
+    with pytest.raises(CannotPlan, match=message):
         plan_vault_recovery(cluster, target)
 
 
@@ -39,8 +38,8 @@ def test_the_word_about_the_group_is_taken_back_before_the_others_join(
 ) -> None:
     say(monkeypatch, "empty", "has data", "empty")
     plan = plan_vault_recovery(cluster, target)
-    told = plan["kubernetes/vault-peers"].settings["manifest"]
-    assert list(told["data"]) == ["vault-1.json"]
+    manifest = plan["kubernetes/vault-peers"].settings["manifest"]
+    assert list(manifest["data"]) == ["vault-1.json"]
     assert plan["kubernetes/vault-peers-gone"].intent == "remove"
     for other in ("vault-0", "vault-2"):
         assert {"vault/leads", "kubernetes/vault-peers-gone"} <= plan.ancestors(f"vault/unseal-{other}")

@@ -1,1 +1,5 @@
-"""Plans for work on a running cluster: one machine after the other, and on only when every quorum is whole again."""
+"""Maintenance plans for a running cluster: reboots, upgrades, repairs, recovery and secret rotation.
+
+Rolling plans take down one machine at a time, and continue only when etcd, Vault and the workloads have
+recovered. Start with `reboot`, the simplest, and `rejoin_waits`, which adds the waits between machines.
+"""

@@ -1,4 +1,4 @@
-"""The plan that sets clocks right: Talos has no call for that, and asks its time server first thing at a boot."""
+"""Plan reboots that fix clock skew. Talos has no API to set the clock, but synchronises it at boot."""
 
 from __future__ import annotations
 
@@ -16,14 +16,12 @@ WAY_TO_THE_TIME = "Check that the spec's `time-servers` are applied and reachabl
 
 
 def plan_clocks(topology: Topology, target: Target) -> Plan:
-    """Gives the plan that reboots each machine whose clock is off, and sees that it is right afterwards.
-
-    Where such a plan was begun and is not finished, it is given again.
+    """Plan rebooting each machine with clock skew and checking its clock, or return the unfinished plan for this.
 
     Raises
     ------
     CannotPlan
-        No clock is known to be off; says of which nothing is known.
+        No clock is known to be skewed. The message names the nodes that could not be checked.
     """
     return planned(
         topology, target, f"Resynchronise the clocks of {topology.name}", _write, same=mends_clocks
@@ -31,33 +29,32 @@ def plan_clocks(topology: Topology, target: Target) -> Plan:
 
 
 def mends_clocks(plan: Plan) -> bool:
-    """Says whether this is what a plan is for."""
     return any(step.operation == "talos.clock" for step in plan)
 
 
 def _write(draft: Draft, situation: Situation) -> None:
-    told = situation.troubles
-    ends = list[str]()
+    health = situation.troubles
+    last_steps = list[str]()
     for machine in draft.topology.machines:
-        if machine.name in told and told[machine.name].clock_is_off:
-            recorded = record_workloads(draft, [machine], *ends, repair=True)
-            right = draft.add(
+        if machine.name in health and health[machine.name].clock_is_off:
+            recorded = record_workloads(draft, [machine], *last_steps, repair=True)
+            synced = draft.add(
                 f"talos/clock-{machine.name}",
                 "talos.clock",
                 f"Wait for the clock of {machine.name} to synchronise",
-                f"The clock is {told[machine.name].clock}, which affects leases and certificates. Talos sets it at"
+                f"The clock is {health[machine.name].clock}, which affects leases and certificates. Talos sets it at"
                 " boot.",
                 CALL,
                 reboot_step(draft, machine, [recorded]),
                 settings={"address": machine.address},
             )
-            ends = [machine_recovered(draft, machine, right)]
-    if ends:
+            last_steps = [machine_recovered(draft, machine, synced)]
+    if last_steps:
         return
-    if cut_off := [name for name, one in told.items() if one.ahead is None]:
+    if without_ntp := [name for name, report in health.items() if report.ahead is None]:
         raise CannotPlan(
-            f"{', '.join(cut_off)}: NTP is unreachable, so rebooting cannot fix the clock. {WAY_TO_THE_TIME}"
+            f"{', '.join(without_ntp)}: NTP is unreachable, so rebooting cannot fix the clock. {WAY_TO_THE_TIME}"
         )
-    silent = [machine.name for machine in draft.topology.machines if machine.name not in told]
-    unknown = f"; unreachable: {', '.join(silent)}" if silent else ""
-    raise CannotPlan(f"nothing to fix: the clocks of {len(told)} nodes are accurate to one second{unknown}")
+    unreachable = [machine.name for machine in draft.topology.machines if machine.name not in health]
+    unknown = f"; unreachable: {', '.join(unreachable)}" if unreachable else ""
+    raise CannotPlan(f"nothing to fix: the clocks of {len(health)} nodes are accurate to one second{unknown}")

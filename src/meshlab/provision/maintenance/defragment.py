@@ -1,4 +1,4 @@
-"""The plan that gives back what etcd's databases do not use, and lets a full etcd write again."""
+"""Plan defragmenting etcd and clearing its NOSPACE alarm."""
 
 from __future__ import annotations
 
@@ -22,51 +22,48 @@ STANDS = Takes(10.0, 0.8, 0.5)
 
 
 def plan_defragmentation(topology: Topology, target: Target) -> Plan:
-    """Gives the plan that defragments etcd, one member after the other, none while it leads, and disarms its alarm.
-
-    Where such a plan was begun and is not finished, it is given again.
+    """Plan defragmenting one member at a time, each as a follower, or return the unfinished plan for this.
 
     Raises
     ------
     CannotPlan
-        A master is away, or there is nothing to give back; says what to do.
+        A member is unreachable, or there is no space to reclaim.
     """
-    quota = (
+    quota_bytes = (
         next((group.quota for group in topology.raft_groups if group.engine == "etcd"), 0.0) or DEFAULT_QUOTA
     )
 
-    def write(draft: Draft, situation: Situation) -> None:
-        _steps(draft, _worth_it(_asked(situation.context, topology.control_plane), quota))
+    def add_steps(draft: Draft, situation: Situation) -> None:
+        _steps(draft, _worth_it(_asked(situation.context, topology.control_plane), quota_bytes))
 
     name = f"Defragment etcd in {topology.name}"
-    return planned(topology, target, name, write, same=defragments)
+    return planned(topology, target, name, add_steps, same=defragments)
 
 
 def defragments(plan: Plan) -> bool:
-    """Says whether this is what a plan is for."""
     return any(step.operation in ("talos.defragment", "talos.disarm") for step in plan)
 
 
 def _asked(context: Context, masters: tuple[Machine, ...]) -> dict[str, Room | None]:
-    rooms = of_each(lambda machine: room(context, machine.address), masters)
-    return dict(zip((machine.name for machine in masters), rooms, strict=True))
+    usages = of_each(lambda machine: room(context, machine.address), masters)
+    return dict(zip((machine.name for machine in masters), usages, strict=True))
 
 
 def _worth_it(rooms: Mapping[str, Room | None], quota: float) -> dict[str, Room]:
-    """Gives the room of all members, where there is any to give back, or an alarm that has outlived its cause."""
-    silent = [name for name, found in rooms.items() if found is None]
-    if silent:
+    """Return every member's usage if space can be reclaimed or the alarm is stale. Raise `CannotPlan` otherwise."""
+    unreachable = [name for name, usage in rooms.items() if usage is None]
+    if unreachable:
         raise CannotPlan(
-            f"etcd is unreachable on {', '.join(silent)}. Run `meshlab apply` first: defragmentation blocks each"
+            f"etcd is unreachable on {', '.join(unreachable)}. Run `meshlab apply` first: defragmentation blocks each"
             " member in turn, so the others must keep quorum"
         )
-    there = {name: found for name, found in rooms.items() if found is not None}
-    if any(found.worth_it for found in there.values()):
-        return there
-    largest = max(there.values(), key=lambda found: found.file)
-    if any(found.full for found in there.values()):
-        if largest.file < FULL * quota:  # it was raised, or somebody has defragmented by hand
-            return there
+    reachable = {name: usage for name, usage in rooms.items() if usage is not None}
+    if any(usage.worth_it for usage in reachable.values()):
+        return reachable
+    largest = max(reachable.values(), key=lambda usage: usage.file)
+    if any(usage.full for usage in reachable.values()):
+        if largest.file < FULL * quota:  # the quota was raised, or etcd was defragmented manually
+            return reachable
         raise CannotPlan(
             f"etcd is full of live data ({largest}), so defragmenting will not help. Delete objects (count them with"
             " `kubectl get --raw /metrics | grep '^apiserver_.*_objects'`) or raise `quota` in the spec. Compacted"
@@ -78,7 +75,8 @@ def _worth_it(rooms: Mapping[str, Room | None], quota: float) -> dict[str, Room]
 
 def _steps(draft: Draft, rooms: Mapping[str, Room]) -> None:
     last: list[str] = []
-    for name, found in rooms.items() if any(one.worth_it for one in rooms.values()) else ():
+    to_defragment = rooms if any(usage.worth_it for usage in rooms.values()) else {}
+    for name, usage in to_defragment.items():
         address = draft.topology.machine(name).address
         if len(rooms) > 1:
             last = [
@@ -92,18 +90,17 @@ def _steps(draft: Draft, rooms: Mapping[str, Room]) -> None:
                     settings={"address": address},
                 )
             ]
-        given = draft.add(
+        defragmented = draft.add(
             f"etcd/defragment-{name}",
             "talos.defragment",
             f"Defragment etcd on {name}",
-            f"The database is {found}. The member blocks requests for a few seconds per GB.",
+            f"The database is {usage}. The member blocks requests for a few seconds per GB.",
             STANDS,
             *last,
             system="talos",
             settings={"address": address},
-            effects=(Effect(name, during=State.UNREACHABLE),)
-            if len(rooms) > 2
-            else (),  # fewer stand still anyway
+            # With fewer than three members a stall is unavoidable, so the quorum guard must not block it.
+            effects=(Effect(name, during=State.UNREACHABLE),) if len(rooms) > 2 else (),
             only="etcd",
         )
         last = [
@@ -113,12 +110,12 @@ def _steps(draft: Draft, rooms: Mapping[str, Room]) -> None:
                 f"Wait for {len(rooms)} etcd voter{'s' if len(rooms) > 1 else ''}",
                 "This etcd member must be healthy before the next one is defragmented.",
                 VOTERS,
-                given,
+                defragmented,
                 system="talos",
                 settings={"control_plane": draft.control_plane},
             )
         ]
-    if any(found.full for found in rooms.values()):
+    if any(usage.full for usage in rooms.values()):
         last = [
             draft.add(
                 "etcd/disarm",

@@ -62,13 +62,15 @@ def read_installations(context: Context, machines: Sequence[Machine], mode: Mode
             return Installation(read_extensions(client)) if mode == "omni" else Installation.read(client)
 
     responses = zip(machines, of_each(read, machines), strict=True)
-    found = {machine.name: one for machine, one in responses if one is not None}
-    if unread := [machine.name for machine in machines if machine.name not in found]:
+    installations = {
+        machine.name: installation for machine, installation in responses if installation is not None
+    }
+    if unread := [machine.name for machine in machines if machine.name not in installations]:
         raise CannotPlan(
             f"{listed(unread)}: the system extensions could not be read, so an upgrade could remove them;"
             " check `meshlab status`"
         )
-    return found
+    return installations
 
 
 def refuse_lost_extensions(
@@ -85,7 +87,7 @@ def refuse_lost_extensions(
     if not refusals:
         return
     lines = [f"{listed(names)}: {refusal}" for refusal, names in refusals.items()]
-    if mode == "direct" and len({one.extensions for one in installations.values()}) > 1:
+    if mode == "direct" and len({installation.extensions for installation in installations.values()}) > 1:
         lines.append("The machines run different extensions: give each image as MACHINE=IMAGE")
     raise CannotPlan("\n".join(lines))
 

@@ -1,7 +1,7 @@
-"""The plan that makes etcd's members the masters of the spec again: who is gone leaves, who has no vote joins anew.
+"""Plan an etcd membership repair: remove unknown members and rejoin non-voting control-plane nodes.
 
-Talos promotes a learner by itself as soon as it has caught up, and has no call for it. One that stays a learner, and a
-master that was removed while it ran, join again with an empty disk (etcd.io, "Runtime reconfiguration").
+Talos promotes a learner once it has caught up, and has no API to force this. A stuck learner, or a node that
+was removed while running, must rejoin with empty data (etcd.io, "Runtime reconfiguration").
 """
 
 from __future__ import annotations
@@ -32,45 +32,42 @@ _STRANGER = "etcd/stranger-"
 
 
 def plan_members(topology: Topology, target: Target) -> Plan:
-    """Gives the plan that takes members out of etcd that are no master, and lets masters without a vote join anew.
-
-    Where such a plan was begun and is not finished, it is given again.
+    """Plan making etcd's voters match the spec's control plane, or return the unfinished plan for this.
 
     Raises
     ------
     CannotPlan
-        All is as it should be, or another plan is the right one; says which.
+        Nothing needs repair, or a different command is needed. The message names it.
     """
     return planned(topology, target, f"Repair etcd membership in {topology.name}", _write, same=mends_members)
 
 
 def mends_members(plan: Plan) -> bool:
-    """Says whether this is what a plan is for."""
     return any(step.operation == "talos.rejoin" or step.id.startswith(_STRANGER) for step in plan)
 
 
 def _write(draft: Draft, situation: Situation) -> None:
-    roll = situation.etcd
-    if roll is None:
+    membership = situation.etcd
+    if membership is None:
         raise CannotPlan("cannot change etcd membership without quorum: use `--recover etcd`")
-    voteless = [master for master in draft.topology.control_plane if master.address not in roll.voters]
-    _insist(draft, situation, roll, voteless)
-    last = save_etcd(draft, roll.serving)
-    for stranger in roll.strangers:
-        last = _taken_out(draft, roll, stranger, last)
+    non_voters = [node for node in draft.topology.control_plane if node.address not in membership.voters]
+    _insist(draft, situation, membership, non_voters)
+    last = save_etcd(draft, membership.serving)
+    for member in membership.strangers:
+        last = _taken_out(draft, membership, member, last)
     # The workloads are awaited once, at the end: the waits for etcd and Vault need all these nodes.
-    ends = [record_workloads(draft, voteless, last, repair=True) if voteless else last]
-    for master in voteless:
-        ends = [machine_ready(draft, master, _joined(draft, roll, master, ends))]
-    if not voteless:
-        why = "Confirms that the remaining etcd members agree on the member list."
-        title = f"Wait for {len(roll.voters)} etcd voters"
-        group = {"control_plane": draft.control_plane}
-        draft.add("talos/etcd-voters", "talos.etcd-voters", title, why, VOTERS, last, settings=group)
-    for master in voteless:
-        ends = pods_back(draft, master, control_plane_back(draft, master, ends[0]))
-    if voteless:
-        workloads_recovered(draft, voteless, *ends)
+    last_steps = [record_workloads(draft, non_voters, last, repair=True) if non_voters else last]
+    for node in non_voters:
+        last_steps = [machine_ready(draft, node, _joined(draft, membership, node, last_steps))]
+    if not non_voters:
+        reason = "Confirms that the remaining etcd members agree on the member list."
+        title = f"Wait for {len(membership.voters)} etcd voters"
+        settings = {"control_plane": draft.control_plane}
+        draft.add("talos/etcd-voters", "talos.etcd-voters", title, reason, VOTERS, last, settings=settings)
+    for node in non_voters:
+        last_steps = pods_back(draft, node, control_plane_back(draft, node, last_steps[0]))
+    if non_voters:
+        workloads_recovered(draft, non_voters, *last_steps)
 
 
 def _insist(draft: Draft, situation: Situation, roll: Roll, voteless: Sequence[Machine]) -> None:
@@ -81,17 +78,17 @@ def _insist(draft: Draft, situation: Situation, roll: Roll, voteless: Sequence[M
             "Omni manages etcd membership and removes unknown members within minutes. To wipe and rejoin a"
             " non-voting control-plane node, `--retire` it, then run `meshlab apply`"
         )
-    if silent := [master.name for master in draft.topology.control_plane if master.name in situation.silent]:
+    if unreachable := [node.name for node in draft.topology.control_plane if node.name in situation.silent]:
         raise CannotPlan(
-            f"{', '.join(silent)}: unreachable. First restore or replace the node with `meshlab apply`, or remove it"
-            " with `--retire`"
+            f"{', '.join(unreachable)}: unreachable. First restore or replace the node with `meshlab apply`, or remove"
+            " it with `--retire`"
         )
-    for master in voteless:
-        insist_on_nothing_to_lose(situation, master.name)
-    for stranger in roll.strangers:
-        if not stranger.learner and answers(situation.context, stranger.address, maintenance=False):
+    for node in voteless:
+        insist_on_nothing_to_lose(situation, node.name)
+    for member in roll.strangers:
+        if not member.learner and answers(situation.context, member.address, maintenance=False):
             raise CannotPlan(
-                f"{stranger.name} at {stranger.address} is a running etcd voter that is not in the spec: add it to"
+                f"{member.name} at {member.address} is a running etcd voter that is not in the spec: add it to"
                 " the spec, then use `--retire` if you want to remove it"
             )
 

@@ -1,4 +1,4 @@
-"""The plan that reboots machines."""
+"""Plan a rolling or simultaneous reboot of machines."""
 
 from __future__ import annotations
 
@@ -26,24 +26,23 @@ from meshlab.provision.systems.talos.steps import REBOOT
 def plan_reboot(
     topology: Topology, target: Target, machines: Sequence[str], *, at_once: bool = False, fresh: bool = False
 ) -> Plan:
-    """Gives the plan that reboots machines, one after the other, and brings back what a reboot leaves undone.
+    """Plan rebooting machines one at a time, or return the unfinished plan with the same reboots.
 
-    After each machine, the run waits for etcd, the Node, Vault and the workloads that the machine ran.
-    Where a run of the very same steps was begun and is not finished, its plan is given again.
+    After each machine, the run waits for etcd and the Node, unseals Vault, and waits for the machine's workloads.
 
     Parameters
     ----------
     at_once
-        All side by side; the guard refuses that where it would cost a quorum.
+        Reboot all of them in parallel. The quorum guard rejects this if it would lose quorum.
     fresh
-        Make a new plan although one is open.
+        Create a new plan even if an unfinished one exists.
 
     Raises
     ------
     UnknownComponent
         A machine is not in the topology.
     InputError
-        A machine is named twice.
+        A machine is listed twice.
     """
     for number, name in enumerate(machines):
         if name in machines[:number]:
@@ -52,7 +51,7 @@ def plan_reboot(
     selected = [topology.machine(name) for name in machines]
     alone = len(selected) == 1
 
-    def write(draft: Draft, situation: Situation) -> None:
+    def add_steps(draft: Draft, situation: Situation) -> None:
         if alone and _only_talos_is_bound(situation):
             _without_kubernetes(draft, selected[0])
         elif at_once and not alone:
@@ -61,24 +60,25 @@ def plan_reboot(
             before: list[str] = []
             for machine in selected:
                 recorded = record_workloads(draft, [machine], *before, repair=alone)
-                before = [
-                    machine_recovered(draft, machine, reboot_step(draft, machine, [recorded]), alone=alone)
-                ]
+                reboot = reboot_step(draft, machine, [recorded])
+                before = [machine_recovered(draft, machine, reboot, alone=alone)]
 
-    def same(plan: Plan) -> bool:
+    def matches_request(plan: Plan) -> bool:
         """Compare only the reboots, because plans of earlier releases have fewer waits."""
         reboots = [step for step in plan if step.operation == "talos.reboot"]
-        wanted = Draft(topology, target)
+        expected = Draft(topology, target)
         for machine in selected:
-            reboot_step(wanted, machine, ())
+            reboot_step(expected, machine, ())
         together = len({step.needs for step in reboots}) == 1
         return (
-            [replace(step, needs=()).work for step in reboots] == [step.work for step in wanted.steps]
+            [replace(step, needs=()).work for step in reboots] == [step.work for step in expected.steps]
             and together == (at_once or alone)
             and not any(step.operation == "talos.clock" for step in plan)
         )
 
-    return planned(topology, target, f"Reboot {', '.join(machines)}", write, same=same, fresh=fresh)
+    return planned(
+        topology, target, f"Reboot {', '.join(machines)}", add_steps, same=matches_request, fresh=fresh
+    )
 
 
 def _only_talos_is_bound(situation: Situation) -> bool:
@@ -95,20 +95,19 @@ def _without_kubernetes(draft: Draft, machine: Machine) -> None:
 
 def _together(draft: Draft, machines: Sequence[Machine]) -> None:
     recorded = record_workloads(draft, machines, repair=True)
-    ends: list[str] = []
+    last_steps: list[str] = []
     for machine in machines:
         last = control_plane_back(draft, machine, reboot_step(draft, machine, [recorded]))
-        ends += pods_back(draft, machine, machine_ready(draft, machine, last))
-    workloads_recovered(draft, machines, *ends)
+        last_steps += pods_back(draft, machine, machine_ready(draft, machine, last))
+    workloads_recovered(draft, machines, *last_steps)
 
 
 def rebooted(plan: Plan) -> list[str]:
-    """Gives the machines that a plan reboots, in the order in which they were named."""
+    """Return the machines that a plan reboots, in the requested order."""
     return [effect.component for step in plan if step.operation == "talos.reboot" for effect in step.effects]
 
 
 def reboot_step(draft: Draft, machine: Machine, before: Sequence[str]) -> str:
-    """Adds the step that reboots one machine."""
     name = machine.name
     return draft.add(
         f"talos/reboot-{name}",

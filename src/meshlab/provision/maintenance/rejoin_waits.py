@@ -21,7 +21,7 @@ WORKLOADS_READY = Takes(30.0, 0.8, 2.0)
 
 
 def record_workloads(draft: Draft, machines: Sequence[Machine], *needs: str, repair: bool = False) -> str:
-    """Add the step that `workloads_recovered` compares with. A `repair` proceeds even if Kubernetes is unreachable."""
+    """Add the step that `add_workload_wait` compares with. A `repair` proceeds even if Kubernetes is unreachable."""
     return draft.add(
         _baseline_step(machines),
         "kubernetes.baseline",
@@ -37,7 +37,7 @@ def record_workloads(draft: Draft, machines: Sequence[Machine], *needs: str, rep
 def machine_ready(
     draft: Draft, machine: Machine, last: str, *, alone: bool = False, kubernetes: bool = True
 ) -> str:
-    """Add the wait for a rebooted machine and, with `kubernetes`, its Node. `alone`: the plan reboots no other."""
+    """Add the wait for a rebooted machine and, with `kubernetes`, its Node. Set `alone` if no other is rebooted."""
     settings = {"address": machine.address, "control_plane": machine.role == "control-plane", "alone": alone}
     if kubernetes:
         settings["node"] = machine.name
@@ -54,7 +54,7 @@ def machine_ready(
 
 
 def workloads_recovered(draft: Draft, machines: Sequence[Machine], *needs: str, ready: str = "") -> str:
-    """Add the wait for what `record_workloads` found. `ready` is the step that `machine_ready` added."""
+    """Add the wait for the workloads in the baseline. `ready` is the step from `add_machine_wait`."""
     addresses = {machine.name: machine.address for machine in machines}
     return draft.add(
         f"kubernetes/workloads-after{_suffix(machines)}",
@@ -101,7 +101,7 @@ def _subject(machines: Sequence[Machine]) -> str:
 
 
 def control_plane_back(draft: Draft, machine: Machine, last: str) -> str:
-    """Adds the waits for etcd and the API where it is a master, and gives the step after which pods may come."""
+    """Add the waits for etcd and the API servers if this is a control-plane node. Return the last step's ID."""
     name = machine.name
     if machine not in draft.topology.control_plane:
         return last
@@ -128,13 +128,13 @@ def control_plane_back(draft: Draft, machine: Machine, last: str) -> str:
 def pods_back(draft: Draft, machine: Machine, last: str) -> list[str]:
     """Add the steps that restore Vault and the chain nodes on a machine, and return the last ones."""
     name = machine.name
-    ends = [last]
+    last_steps = [last]
     workload = draft.vault()
     if workload and name in workload.machines:
         pods = vault.pods(workload.replicas)
-        why = "Any Vault pod may have been on the rebooted node and restarted sealed. Unsealed pods are skipped."
-        unsealed = unseal_again(draft, pods, why, last, after=f"-after-{name}")
-        ends = [
+        reason = "Any Vault pod may have been on the rebooted node and restarted sealed. Unsealed pods are skipped."
+        unsealed = unseal_again(draft, pods, reason, last, after=f"-after-{name}")
+        last_steps = [
             draft.add(
                 f"vault/voters-after-{name}",
                 "vault.voters",
@@ -146,18 +146,18 @@ def pods_back(draft: Draft, machine: Machine, last: str) -> list[str]:
             )
         ]
     for chain in draft.chains():
-        ends += [
+        last_steps += [
             draft.add(
-                f"chains/{called}-after-{name}",
+                f"chains/{chain_node}-after-{name}",
                 "chains.serves",
-                f"Wait for {called} to serve RPC again",
+                f"Wait for {chain_node} to serve RPC again",
                 "The chain node restarts with its existing data, then catches up on missed blocks.",
                 SERVES[chain.role],
                 last,
                 intent="check",
-                settings=chain_settings(draft, called, name),
+                settings=chain_settings(draft, chain_node, name),
             )
-            for called, machine in names(chain).items()
+            for chain_node, machine in names(chain).items()
             if machine == name
         ]
-    return ends
+    return last_steps

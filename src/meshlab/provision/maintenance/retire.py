@@ -1,4 +1,4 @@
-"""The plan by which a machine leaves a running cluster, and nothing of the cluster stays on it or waits for it."""
+"""Plan retiring machines from a running cluster: drain and wipe them, and remove them from etcd and Kubernetes."""
 
 from __future__ import annotations
 
@@ -24,47 +24,44 @@ CALL = Takes(1.0, 0.5, 0.3)
 def plan_retirement(
     topology: Topology, target: Target, machines: Sequence[str], lost: Collection[str] = ()
 ) -> Plan:
-    """Gives the plan that takes machines out of the cluster; the spec has them until that is done.
-
-    Where such a retirement was begun and is not finished, its plan is given again.
+    """Plan retiring machines, or return the unfinished plan for this. They must stay in the spec until it completes.
 
     Parameters
     ----------
     lost
-        Those of them that are gone for good: they are not drained nor wiped, only forgotten.
+        The machines that are permanently down. They are removed without being drained or wiped.
 
     Raises
     ------
     CannotPlan
-        A machine holds data of a workload, or is one of several masters: these leave one at a time.
+        A machine stores workload data, or more than one is a control-plane node.
     UnknownComponent
         A machine is not in the topology.
     InputError
-        One is named as lost that does not leave.
+        A machine in `lost` is not in `machines`.
     """
-    asked = tuple(machines), frozenset(lost)
+    request = tuple(machines), frozenset(lost)
 
-    def same(plan: Plan) -> bool:
-        return (retired(plan), frozenset(lost_ones(plan))) == asked and bool(machines)
+    def matches_request(plan: Plan) -> bool:
+        return (retired(plan), frozenset(lost_ones(plan))) == request and bool(machines)
 
-    def write(draft: Draft, situation: Situation) -> None:
+    def add_steps(draft: Draft, situation: Situation) -> None:
         leaving = [topology.machine(name) for name in machines]
         _check(topology, leaving, lost)
         _look(situation.silent, machines, lost)
-        masters = _members(situation) if any(m.role == "control-plane" for m in leaving) else ()
+        etcd_addresses = (
+            _members(situation) if any(machine.role == "control-plane" for machine in leaving) else ()
+        )
         before: Sequence[str] = ()
         for machine in leaving:
-            before = [
-                _leave(
-                    draft, machine, machine.name in lost, masters, before, rolling=machine is not leaving[-1]
-                )
-            ]
+            rolling = machine is not leaving[-1]
+            before = [_leave(draft, machine, machine.name in lost, etcd_addresses, before, rolling=rolling)]
 
-    return planned(topology, target, f"Retire {', '.join(machines)}", write, same=same)
+    return planned(topology, target, f"Retire {', '.join(machines)}", add_steps, same=matches_request)
 
 
 def _look(silent: Iterable[str], leaving: Sequence[str], lost: Collection[str]) -> None:
-    """Refuses to forget a machine that answers, and to wait for one that does not."""
+    """Raise `CannotPlan` unless exactly the unreachable machines are declared lost."""
     down = set(silent)
     for name in leaving:
         if name in down and name not in lost:
@@ -77,12 +74,12 @@ def _look(silent: Iterable[str], leaving: Sequence[str], lost: Collection[str]) 
 
 
 def retired(plan: Plan) -> tuple[str, ...]:
-    """Gives the machines that a plan takes out of the cluster, in their order."""
+    """Return the machines that a plan retires, in order."""
     return tuple(str(step.settings["node"]) for step in plan if step.operation == "kubernetes.node")
 
 
 def lost_ones(plan: Plan) -> tuple[str, ...]:
-    """Gives those of them that it only forgets."""
+    """Return the machines that a plan retires without draining them."""
     return tuple(
         name for name in retired(plan) if f"kubernetes/drain-{name}" not in {step.id for step in plan}
     )
@@ -94,17 +91,19 @@ def _check(topology: Topology, leaving: Sequence[Machine], lost: Collection[str]
         if name not in names:
             raise InputError.single("--lost", f"{name} is not being retired", f"add --retire {name}")
     for machine in leaving:
-        holds = [workload.name for workload in topology.workloads if machine.name in workload.machines]
-        if holds:
+        hosted = [workload.name for workload in topology.workloads if machine.name in workload.machines]
+        if hosted:
             raise CannotPlan(
-                f"{machine.name} holds the data of {', '.join(holds)}, which retiring it would lose: first move the"
+                f"{machine.name} holds the data of {', '.join(hosted)}, which retiring it would lose: first move the"
                 " workload to another machine in the spec and apply that"
             )
-    masters = [machine.name for machine in leaving if machine.role == "control-plane"]
-    if len(masters) > 1:
-        raise CannotPlan(f"retire control-plane nodes one at a time: start with {masters[0]}")
-    if masters and len(topology.control_plane) == 1:
-        raise CannotPlan(f"cannot retire {masters[0]}, the only control-plane node: use `meshlab destroy`")
+    control_plane = [machine.name for machine in leaving if machine.role == "control-plane"]
+    if len(control_plane) > 1:
+        raise CannotPlan(f"retire control-plane nodes one at a time: start with {control_plane[0]}")
+    if control_plane and len(topology.control_plane) == 1:
+        raise CannotPlan(
+            f"cannot retire {control_plane[0]}, the only control-plane node: use `meshlab destroy`"
+        )
 
 
 def _members(situation: Situation) -> tuple[str, ...]:
@@ -122,7 +121,7 @@ def _leave(
     *,
     rolling: bool = False,
 ) -> str:
-    """Adds one machine's steps and gives the last of them; `masters` are those in etcd now."""
+    """Add one machine's steps and return the last ID. With `rolling`, wait for its workloads after the drain."""
     name = machine.name
     last = list(before)
     others = [address for address in masters if address != machine.address]
@@ -166,8 +165,8 @@ def _leave(
     ]
     if machine not in draft.cloud:
         return last[0]
-    ended = remove_instance(draft, machine, *last)
-    return _forgotten(draft, machine, ended) if draft.mode == "omni" else ended
+    terminated = remove_instance(draft, machine, *last)
+    return _forgotten(draft, machine, terminated) if draft.mode == "omni" else terminated
 
 
 def _released(draft: Draft, machine: Machine, lost: bool, before: Sequence[str]) -> str:

@@ -1,7 +1,7 @@
-"""The plan that makes room on a machine whose system volume is full: it boots with an empty one.
+"""Plan freeing disk space on a node by wiping its full EPHEMERAL volume.
 
-Nothing on Talos deletes a file, and that volume does not grow once others lie behind it. Made anew, it has the size
-that the machine's configuration gives it by then.
+Talos has no API to delete files, and EPHEMERAL cannot grow once other partitions follow it. The recreated
+volume gets the size in the current machine config.
 """
 
 from __future__ import annotations
@@ -25,44 +25,40 @@ OF_A_WORKLOAD = (
 
 
 def plan_room(topology: Topology, target: Target, name: str) -> Plan:
-    """Gives the plan that empties the system volume of a machine: images, logs, and a master's copy of etcd.
-
-    Where such a plan was begun and is not finished, it is given again.
+    """Plan wiping a machine's images, logs and any etcd data, or return the unfinished plan for this.
 
     Raises
     ------
     UnknownComponent
         The machine is not in the topology.
     CannotPlan
-        It would not help, or would lose what is nowhere else; says what to do.
+        A wipe would not help, or would destroy data that has no replica.
     """
     machine = topology.machine(name)
     return planned(
         topology,
         target,
         f"Wipe EPHEMERAL on {name}",
-        lambda draft, situation: _write(draft, situation, machine),
+        lambda draft, observed: _write(draft, observed, machine),
         same=lambda plan: emptied(plan) == name,
     )
 
 
 def emptied(plan: Plan) -> str:
-    """Gives the machine on which a plan makes room; nothing where it is for something else."""
+    """Return the machine whose EPHEMERAL volume a plan wipes; empty for other plans."""
     return next((step.effects[0].component for step in plan if step.operation == "talos.empty"), "")
 
 
 def insist_on_nothing_to_lose(situation: Situation, name: str) -> None:
-    """Refuses to wipe a system volume that holds persistent volumes, as in clusters that others have made.
-
-    Raises
-    ------
-    CannotPlan
-        It does, or the machine does not say.
-    """
+    """Raise `CannotPlan` if a node is unreachable or has PersistentVolumes on EPHEMERAL, as imported clusters may."""
     if name not in situation.troubles:
         raise CannotPlan(f"{name} is unreachable; check `meshlab status`")
-    own = tuple(f"{place}/" for place in situation.troubles[name].used if place != OF_THE_SYSTEM)
-    lost = [volume for volume, path in situation.volumes_on(name).items() if not f"{path}/".startswith(own)]
+    user_mounts = tuple(f"{mount}/" for mount in situation.troubles[name].used if mount != OF_THE_SYSTEM)
+    lost = [
+        volume
+        for volume, path in situation.volumes_on(name).items()
+        if not f"{path}/".startswith(user_mounts)
+    ]
     if lost:
         raise CannotPlan(
             f"wiping EPHEMERAL on {name} would destroy the PersistentVolumes {', '.join(lost)}: move their data to a"
@@ -75,7 +71,7 @@ def _write(draft: Draft, situation: Situation, machine: Machine) -> None:
     insist_on_nothing_to_lose(situation, name)
     used = situation.troubles[name].used
     if used.get(OF_THE_SYSTEM, 0.0) < FULL:
-        full = [place for place, share in used.items() if share >= FULL]
+        full = [mount for mount, fraction in used.items() if fraction >= FULL]
         raise CannotPlan(
             f"{', '.join(full)} is full on {name}, not EPHEMERAL: {OF_A_WORKLOAD}"
             if full
@@ -88,7 +84,8 @@ def _write(draft: Draft, situation: Situation, machine: Machine) -> None:
     settings: dict[str, object] = {"address": machine.address}
     before = []
     if machine.role == "control-plane":
-        others = [at for at in (situation.etcd.voters if situation.etcd else ()) if at != machine.address]
+        voters = situation.etcd.voters if situation.etcd else ()
+        others = [address for address in voters if address != machine.address]
         if len(others) < 2:
             raise CannotPlan(
                 f"cannot wipe etcd data on {name}: fewer than two other voters would remain in etcd"

@@ -1,4 +1,4 @@
-"""What runs on a cluster before it is upgraded: versions, and who leads etcd."""
+"""Read the running versions and the etcd leader before an upgrade."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from meshlab.review.versions.compatibility import numbers
 
 @dataclass(frozen=True)
 class Running:
-    """What runs now.
+    """The versions that a cluster runs, and its etcd leader.
 
     Parameters
     ----------
     talos, kubernetes
-        Versions by machine, as ``v1.13.9``: the Talos that is booted, the oldest program of Kubernetes that runs.
+        Versions by machine, such as ``v1.13.9``. For Kubernetes, that of the machine's oldest component.
     leader
-        The machine whose etcd leads; empty where none does.
+        The name of the etcd leader; empty if there is none.
     """
 
     talos: Mapping[str, str]
@@ -31,43 +31,46 @@ class Running:
     leader: str = ""
 
     def in_turn(self, topology: Topology) -> tuple[Machine, ...]:
-        """Gives the machines in the order in which they go: masters that follow, the one that leads, then workers."""
-        masters = sorted(topology.control_plane, key=lambda machine: machine.name == self.leader)
-        return (*masters, *topology.workers)
+        """Return the etcd followers, then the leader, then the workers."""
+        control_plane = sorted(topology.control_plane, key=lambda machine: machine.name == self.leader)
+        return (*control_plane, *topology.workers)
 
 
 def running(context: Context, topology: Topology) -> Running:
-    """Asks every machine and the Kubernetes API.
+    """Query every machine and the Kubernetes API.
 
     Raises
     ------
     LiveError
-        Somebody does not answer; names all who do not. A cluster is repaired before it is upgraded.
+        Machines are unreachable or have no Node. A cluster must be repaired before it is upgraded.
     """
-    asked = of_each(lambda machine: _asked(context, machine), topology.machines)
-    told = {machine.name: answer for machine, answer in zip(topology.machines, asked, strict=True)}
-    silent = [name for name, answer in told.items() if answer is None]
-    if silent:
+    replies = of_each(lambda machine: _asked(context, machine), topology.machines)
+    by_name = {machine.name: reply for machine, reply in zip(topology.machines, replies, strict=True)}
+    unreachable = [name for name, reply in by_name.items() if reply is None]
+    if unreachable:
         raise LiveError(
-            f"{', '.join(silent)}: Talos API unreachable. An upgrade needs every node up; check `meshlab status`"
+            f"{', '.join(unreachable)}: Talos API unreachable. An upgrade needs every node up; check `meshlab status`"
         )
 
     nodes = insisted(lambda: read_kinds(context, "reading the nodes", "Node")).of("Node")
-    known = {node.name: str(node.get("status", "nodeInfo", "kubeletVersion")) for node in nodes}
-    missing = [machine.name for machine in topology.machines if machine.name not in known]
+    kubelet_versions = {node.name: str(node.get("status", "nodeInfo", "kubeletVersion")) for node in nodes}
+    missing = [machine.name for machine in topology.machines if machine.name not in kubelet_versions]
     if missing:
         raise LiveError(f"{', '.join(missing)}: not in the cluster yet; run `meshlab apply` before upgrading")
-    said = {name: answer for name, answer in told.items() if answer is not None}
+    reachable = {name: reply for name, reply in by_name.items() if reply is not None}
     return Running(
-        {name: answer.talos for name, answer in said.items()},
-        {name: min((known[name], *answer.programs), key=numbers) for name, answer in said.items()},
-        next((name for name, answer in said.items() if answer.leads), ""),
+        {name: reply.talos for name, reply in reachable.items()},
+        {
+            name: min((kubelet_versions[name], *reply.programs), key=numbers)
+            for name, reply in reachable.items()
+        },
+        next((name for name, reply in reachable.items() if reply.leads), ""),
     )
 
 
 @dataclass(frozen=True)
 class _Answer:
-    """What one machine says: its Talos; a master also whether its etcd leads, and the versions of its own pods."""
+    """A node's Talos version and, on the control plane, its etcd role and static pod versions."""
 
     talos: str
     leads: bool = False

@@ -1,4 +1,4 @@
-"""The plans that save a copy of what etcd or Vault holds."""
+"""Plan taking a snapshot of etcd or Vault."""
 
 from __future__ import annotations
 
@@ -21,51 +21,51 @@ _STEPS: dict[str, Saved] = {"talos.save-etcd": "etcd", "vault.save": "vault"}
 
 
 def plan_save(topology: Topology, target: Target, what: Saved) -> Plan:
-    """Gives the plan that saves what etcd or Vault holds, sealed in the cluster's workspace.
+    """Plan saving an encrypted snapshot in the cluster's state directory.
 
     Raises
     ------
     CannotPlan
-        There is no Vault, no token of it that may do that, or no etcd that serves.
+        The spec has no Vault, no Vault token is available, or etcd has no quorum.
     """
 
-    def write(draft: Draft, situation: Situation) -> None:
+    def add_steps(draft: Draft, situation: Situation) -> None:
         if what == "vault":
             save_vault(draft, insist_on_token(draft, situation))
-        elif situation.etcd is None:  # what a master without a quorum holds may be old
+        elif situation.etcd is None:  # without quorum, a member's data may be stale
             raise CannotPlan(
                 "cannot snapshot etcd without quorum: `--recover etcd` backs up the remaining data first"
             )
         else:
             save_etcd(draft, situation.etcd.serving)
 
-    return planned(topology, target, f"Snapshot {what} in {topology.name}", write)
+    return planned(topology, target, f"Snapshot {what} in {topology.name}", add_steps)
 
 
 def insist_on_token(draft: Draft, situation: Situation, *, half_way: bool = False) -> list[str]:
-    """Gives Vault's pods, where there is a token to ask them with.
+    """Check that a Vault token is available, and return the names of Vault's pods.
 
     Raises
     ------
     CannotPlan
-        There is no Vault, no token of it, or it is `half_way` to another seal and that was not allowed.
+        There is no Vault or no token, or a seal migration is in progress and `allow_migration` is not set.
     """
     workload = draft.vault()
     if workload is None:
         raise CannotPlan("the spec has no Vault workload")
-    box = situation.context.strongbox
-    if not has_token(draft.target, box):
+    store = situation.context.strongbox
+    if not has_token(draft.target, store):
         raise CannotPlan(
             "Vault's root token was revoked: set vault_token_file in the target, or do this manually with the key"
             " shares (`bao operator`, `vault operator`)"
         )
-    if SEAL_TO_COME in box and not half_way:
+    if SEAL_TO_COME in store and not half_way:
         raise CannotPlan(HALF_WAY)
     return vault.pods(workload.replicas)
 
 
 def save_vault(draft: Draft, pods: list[str], *needs: str, name: str = "vault/save") -> str:
-    """Adds the step that saves what Vault holds now."""
+    """Add a step that takes a Vault snapshot, and return its ID."""
     return draft.add(
         name,
         "vault.save",
@@ -78,7 +78,7 @@ def save_vault(draft: Draft, pods: list[str], *needs: str, name: str = "vault/sa
 
 
 def save_etcd(draft: Draft, address: str) -> str:
-    """Adds the step that saves what etcd on one master holds now."""
+    """Add a step that takes a snapshot of the etcd member at `address`, and return its ID."""
     return draft.add(
         "etcd/save",
         "talos.save-etcd",
@@ -91,5 +91,5 @@ def save_etcd(draft: Draft, address: str) -> str:
 
 
 def saved(plan: Plan) -> Saved | None:
-    """Gives what a plan saves a copy of, where it does nothing else."""
+    """Return the subject of a plan that only takes a snapshot; None for other plans."""
     return _STEPS.get(plan.steps[0].operation) if len(plan.steps) == 1 else None

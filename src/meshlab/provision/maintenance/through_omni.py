@@ -1,4 +1,4 @@
-"""What an upgrade is where Omni has the machines: it is asked once, and followed; Vault is unsealed on the way."""
+"""Plan steps for an upgrade through Omni: request it, track it, and unseal Vault as nodes reboot."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from meshlab.provision.systems.vault.steps import VOTERS as VAULT_VOTERS
 
 CALL = Takes(1.0, 0.5, 0.3)
 MACHINE_S, EMBEDDED_S = 360.0, 8.0
-"""Installed, drained, rebooted, and ready again: one machine."""
+"""The time for one node to install, drain, reboot and become ready."""
 PROGRAM_S = 30.0
 
 _OMNI_ORDER = (
@@ -41,16 +41,14 @@ _LATE = (
 
 
 def upgrade_talos(draft: Draft, machines: Sequence[Machine], runs: Mapping[str, str], wanted: str) -> None:
-    """Adds the steps that have Omni bring machines to another Talos.
-
-    Parameters
-    ----------
-    runs
-        The Talos that each machine runs now, where that is known.
-    """
+    """Add the steps of a Talos upgrade. `running_versions` has each machine's current version, if known."""
     if not machines:
         return
-    follows = {"software": "talos", "version": wanted, "machines": {m.name: m.address for m in machines}}
+    tracking_settings = {
+        "software": "talos",
+        "version": wanted,
+        "machines": {machine.name: machine.address for machine in machines},
+    }
     workload = draft.vault()
     before = [_account(draft)]
     if workload:
@@ -65,12 +63,12 @@ def upgrade_talos(draft: Draft, machines: Sequence[Machine], runs: Mapping[str, 
                 draft, "before", "With a Vault voter missing, the first node reboot could lose quorum.", ()
             ),
         ]
-    beside = all(installs_beside(version) for version in (wanted, *runs.values()))
+    all_staged = all(installs_beside(version) for version in (wanted, *runs.values()))
     count = len(machines)
     caution = _OMNI_ORDER
     if workload and workload.seal != "awskms":
-        caution += f" {_SEALED}{_HELD if beside else _LATE}"
-    asked = draft.add(
+        caution += f" {_SEALED}{_HELD if all_staged else _LATE}"
+    requested = draft.add(
         "omni/talos-version",
         "omni.version",
         f"Upgrade Talos to {wanted} through Omni",
@@ -84,41 +82,41 @@ def upgrade_talos(draft: Draft, machines: Sequence[Machine], runs: Mapping[str, 
         until="omni/talos-upgraded",
         caution=caution,
     )
-    ends = [
+    last_steps = [
         draft.add(
             "omni/talos-upgraded",
             "omni.upgraded",
             f"Wait for Omni to upgrade {count} node{'' if count == 1 else 's'}",
             "Reports a Talos version that fails to boot, which Omni would retry indefinitely.",
             Takes(count * MACHINE_S, 0.3, count * EMBEDDED_S),
-            asked,
+            requested,
             intent="check",
-            settings=follows,
+            settings=tracking_settings,
         )
     ]
     if workload:
         pods = vault.pods(workload.replicas)
-        kept = draft.add(
+        unsealed = draft.add(
             "vault/kept-unsealed",
             "vault.kept-unsealed",
             "Unseal each Vault pod as it restarts",
             "Omni reboots the next control-plane node without checking that Vault is unsealed.",
             Takes(count * MACHINE_S, 0.3, count * EMBEDDED_S),
-            asked,
-            settings=follows | {"pods": pods},
+            requested,
+            settings=tracking_settings | {"pods": pods},
         )
-        why = "Confirms that every Vault pod is a healthy voter again."
-        ends.append(_vault_voters(draft, "after", why, (*ends, kept)))
-    _whole(draft, ends)
+        reason = "Confirms that every Vault pod is a healthy voter again."
+        last_steps.append(_vault_voters(draft, "after", reason, (*last_steps, unsealed)))
+    _whole(draft, last_steps)
     workloads_recovered(draft, machines, *draft.ends)
 
 
 def upgrade_kubernetes(draft: Draft, machines: Sequence[Machine], wanted: str) -> None:
-    """Adds the steps that have Omni bring Kubernetes to another version: no machine reboots for that."""
+    """Add the steps of a Kubernetes upgrade, which reboots no machine."""
     if not machines:
         return
-    every = {machine.name: machine.address for machine in draft.topology.machines}
-    asked = draft.add(
+    addresses = {machine.name: machine.address for machine in draft.topology.machines}
+    requested = draft.add(
         "omni/kubernetes-version",
         "omni.version",
         f"Upgrade Kubernetes to {wanted} through Omni",
@@ -128,16 +126,16 @@ def upgrade_kubernetes(draft: Draft, machines: Sequence[Machine], wanted: str) -
         settings={"software": "kubernetes", "version": wanted},
         natural_key=f"the cluster {draft.topology.name} in Omni",
     )
-    programs = 3 * len(draft.control_plane) + len(every)
-    followed = draft.add(
+    component_count = 3 * len(draft.control_plane) + len(addresses)
+    completed = draft.add(
         "omni/kubernetes-upgraded",
         "omni.upgraded",
         "Wait for Omni to upgrade all Kubernetes components",
         "Pods keep running; each API server is down for a few seconds.",
-        Takes(programs * PROGRAM_S, 0.3, programs * 3.0),
-        asked,
+        Takes(component_count * PROGRAM_S, 0.3, component_count * 3.0),
+        requested,
         intent="check",
-        settings={"software": "kubernetes", "version": wanted, "machines": every},
+        settings={"software": "kubernetes", "version": wanted, "machines": addresses},
     )
     proxy = draft.add(
         "kubernetes/kube-proxy",
@@ -145,7 +143,7 @@ def upgrade_kubernetes(draft: Draft, machines: Sequence[Machine], wanted: str) -
         f"Upgrade kube-proxy to {wanted}",
         "Omni updates the machine configs but not the kube-proxy DaemonSet.",
         CALL,
-        followed,
+        completed,
         settings={"version": wanted},
         natural_key="DaemonSet kube-system/kube-proxy",
     )
@@ -179,8 +177,8 @@ def _vault_voters(draft: Draft, when: str, why: str, needs: Sequence[str]) -> st
 
 
 def _whole(draft: Draft, needs: Sequence[str]) -> None:
-    """Adds the waits for what Omni does not ask for: etcd's voters, each API server, the chain nodes."""
-    masters = {"control_plane": draft.control_plane}
+    """Add the waits that Omni omits: for the etcd voters, every API server and the blockchain nodes."""
+    settings = {"control_plane": draft.control_plane}
     draft.add(
         "talos/etcd-voters",
         "talos.etcd-voters",
@@ -188,7 +186,7 @@ def _whole(draft: Draft, needs: Sequence[str]) -> None:
         "Omni reports a node as ready without checking that it is an etcd voter.",
         ETCD_VOTERS,
         *needs,
-        settings=masters,
+        settings=settings,
     )
     draft.add(
         "kubernetes/api",
@@ -197,17 +195,17 @@ def _whole(draft: Draft, needs: Sequence[str]) -> None:
         "Confirms that every API server is ready after the upgrade.",
         API,
         *needs,
-        settings=masters,
+        settings=settings,
     )
     for chain in draft.chains():
-        for called, machine in names(chain).items():
+        for chain_node, machine in names(chain).items():
             draft.add(
-                f"chains/{called}",
+                f"chains/{chain_node}",
                 "chains.serves",
-                f"Wait for {called} to serve RPC again",
+                f"Wait for {chain_node} to serve RPC again",
                 "The chain node restarts with its existing data, then catches up on missed blocks.",
                 SERVES[chain.role],
                 *needs,
                 intent="check",
-                settings=chain_settings(draft, called, machine),
+                settings=chain_settings(draft, chain_node, machine),
             )

@@ -1,4 +1,4 @@
-"""The plans that bring a running cluster to the Talos, or to the Kubernetes, that its spec names."""
+"""Plan upgrading a running cluster to the Talos or Kubernetes version in its spec."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ from meshlab.provision.systems.talos.steps import REBOOT
 Software = Literal["talos", "kubernetes"]
 SOFTWARE: tuple[Software, ...] = get_args(Software)
 OPERATIONS: dict[str, Software] = {"talos.upgrade": "talos", "kubernetes.version": "kubernetes"}
-"""The operations that only an upgrade has, and of what; through Omni a step's `software` says it."""
+"""The operations that identify an upgrade plan. Omni steps have a `software` setting instead."""
 
 PULL = Takes(60.0, 0.4, 2.0)
 DRAIN = Takes(60.0, 0.7, 6.0)
@@ -59,16 +59,14 @@ def plan_upgrade(
     looked: bool = True,
     installer_images: Sequence[str] = (),
 ) -> Plan:
-    """Gives the plan that upgrades every machine that does not run the version of the spec yet.
-
-    Where such an upgrade was begun and is not finished, its plan is given again.
+    """Plan upgrading every machine that is not on the spec's version, or return the unfinished plan for this.
 
     Parameters
     ----------
     fresh
-        Make a new plan although one is open.
+        Create a new plan even if an unfinished one exists.
     looked
-        Whether to ask the machines what they run, and who leads; without it all are upgraded, in the spec's order.
+        Query the running versions and the etcd leader. If false, all machines are upgraded in spec order.
     installer_images
         Talos installers as ``[MACHINE=]IMAGE``. They are used even if their extensions differ from the running ones.
 
@@ -77,39 +75,44 @@ def plan_upgrade(
     CannotPlan
         The path is unsupported, `apply` cannot manage the version, or a machine would lose system extensions.
     LiveError
-        A machine does not answer.
+        A machine is unreachable.
     """
-    wanted = topology.versions.talos if software == "talos" else topology.versions.kubernetes
+    desired = topology.versions.talos if software == "talos" else topology.versions.kubernetes
     images = explicit_images(topology, installer_images)
 
-    def write(draft: Draft, situation: Situation) -> None:
-        refuse_unmanaged(software, wanted)
+    def build_steps(draft: Draft, situation: Situation) -> None:
+        refuse_unmanaged(software, desired)
         if images and draft.mode == "omni":
             raise CannotPlan("Omni selects the installer image: omit --installer-image")
         if not looked:
             refuse_newer_talos(topology.versions.talos)
             refuse_pair(topology.versions.talos, topology.versions.kubernetes)
-        runs = running(situation.context, topology) if looked else Running({}, {})
-        machines = _behind(topology, runs, software, wanted) if looked else topology.machines
+        versions = running(situation.context, topology) if looked else Running({}, {})
+        machines = _behind(topology, versions, software, desired) if looked else topology.machines
         if software == "kubernetes":
-            add_steps = upgrade_kubernetes if draft.mode == "omni" else _kubernetes
-            add_steps(draft, machines, wanted)
+            add_upgrade = upgrade_kubernetes if draft.mode == "omni" else _kubernetes
+            add_upgrade(draft, machines, desired)
             return
         installations = read_installations(situation.context, machines, draft.mode) if looked else {}
-        refuse_lost_extensions(installations, images, wanted, draft.mode)
+        refuse_lost_extensions(installations, images, desired, draft.mode)
         if draft.mode == "omni":
-            upgrade_talos(draft, machines, runs.talos, wanted)
+            upgrade_talos(draft, machines, versions.talos, desired)
             return
         last: list[str] = []
         for machine in machines:
             last = _talos(draft, machine, installations.get(machine.name), images.get(machine.name, ""), last)
 
-    def same(plan: Plan) -> bool:
+    def matches_request(plan: Plan) -> bool:
         # Without the option, an unfinished run resumes with the images that were approved.
-        return upgraded(plan) == (software, wanted) and (not images or _installs(plan, images))
+        return upgraded(plan) == (software, desired) and (not images or _installs(plan, images))
 
     return planned(
-        topology, target, f"Upgrade {software.capitalize()} to {wanted}", write, same=same, fresh=fresh
+        topology,
+        target,
+        f"Upgrade {software.capitalize()} to {desired}",
+        build_steps,
+        same=matches_request,
+        fresh=fresh,
     )
 
 
@@ -120,7 +123,7 @@ def _installs(plan: Plan, images: Mapping[str, str]) -> bool:
 
 
 def upgraded(plan: Plan) -> tuple[Software, str] | None:
-    """Gives what a plan upgrades, and to which version; None where it upgrades nothing."""
+    """Return the software and version that a plan upgrades to; None for other plans."""
     for step in plan:
         software = OPERATIONS.get(step.operation) or step.settings.get("software")
         if software in SOFTWARE:
@@ -129,32 +132,32 @@ def upgraded(plan: Plan) -> tuple[Software, str] | None:
 
 
 def _behind(topology: Topology, runs: Running, software: Software, wanted: str) -> list[Machine]:
-    """Gives the machines that run another version, in the order in which they go."""
-    there = runs.talos if software == "talos" else runs.kubernetes
-    refuse_path(software.capitalize(), there, wanted)
+    """Validate the upgrade path, and return the outdated machines in upgrade order."""
+    current = runs.talos if software == "talos" else runs.kubernetes
+    refuse_path(software.capitalize(), current, wanted)
     for machine in topology.machines:
         if software == "talos":
             refuse_pair(wanted, runs.kubernetes[machine.name])
         else:
             refuse_newer_talos(runs.talos[machine.name])
             refuse_pair(runs.talos[machine.name], wanted)
-    return [machine for machine in runs.in_turn(topology) if there[machine.name] != wanted]
+    return [machine for machine in runs.in_turn(topology) if current[machine.name] != wanted]
 
 
 def _talos(
     draft: Draft, machine: Machine, installation: Installation | None, explicit: str, before: Sequence[str]
 ) -> list[str]:
-    """Adds one machine's steps and gives those after which the next machine may go."""
+    """Add one machine's steps, and return the IDs that the next machine must wait for."""
     name = machine.name
-    wanted = draft.topology.versions.talos
-    settings = {"address": machine.address, "version": wanted}
+    desired = draft.topology.versions.talos
+    settings = {"address": machine.address, "version": desired}
     if explicit:
         settings["image"] = explicit
-    image = explicit or (installation.image(wanted) if installation else "an image with the same extensions")
+    image = explicit or (installation.image(desired) if installation else "an image with the same extensions")
     installed = draft.add(
         f"talos/install-{name}",
         "talos.install",
-        f"Install Talos {wanted} on {name} for the next boot",
+        f"Install Talos {desired} on {name} for the next boot",
         f"Installs {image} while the node keeps running. The current version is kept for rollback.",
         PULL,
         *before,
@@ -185,7 +188,7 @@ def _talos(
     last = draft.add(
         f"talos/upgrade-{name}",
         "talos.upgrade",
-        f"Reboot {name} into Talos {wanted}",
+        f"Reboot {name} into Talos {desired}",
         "If the new version fails to boot, the node rolls back and the run stops.",
         REBOOT,
         last,
@@ -193,16 +196,16 @@ def _talos(
         natural_key=f"boot ID of {machine.address}",
         effects=(Effect(name, during=State.BOOTING),),
     )
-    noted = draft.add(
+    config_updated = draft.add(
         f"talos/installer-{name}",
         "talos.image",
         f"Update the installer image in the machine config of {name}",
         "With the old image, the config would differ from the spec and a reinstall would use the old Talos version.",
         CALL,
         last,
-        settings={"address": machine.address, "place": INSTALLER, "version": wanted},
+        settings={"address": machine.address, "place": INSTALLER, "version": desired},
     )
-    last = machine_ready(draft, machine, control_plane_back(draft, machine, noted))
+    last = machine_ready(draft, machine, control_plane_back(draft, machine, config_updated))
     last = draft.add(
         f"kubernetes/uncordon-{name}",
         "kubernetes.uncordon",
@@ -216,18 +219,18 @@ def _talos(
 
 
 def _kubernetes(draft: Draft, machines: Sequence[Machine], wanted: str) -> None:
-    """Adds a step for each program of each machine: API servers first, for nothing may be newer than they are."""
-    masters = [machine for machine in machines if machine.role == "control-plane"]
+    """Add a step per component and machine. API servers go first, because no component may be newer than they are."""
+    control_plane = [machine for machine in machines if machine.role == "control-plane"]
     before: list[str] = []
-    for program, place in PLACES.items():
-        for machine in machines if program == "kubelet" else masters:
-            api = program == "kube-apiserver"
+    for component, config_path in PLACES.items():
+        for machine in machines if component == "kubelet" else control_plane:
+            is_api_server = component == "kube-apiserver"
             last = draft.add(
-                f"kubernetes/{program}-{machine.name}",
+                f"kubernetes/{component}-{machine.name}",
                 "kubernetes.version",
-                f"Upgrade {program} on {machine.name} to {wanted}",
+                f"Upgrade {component} on {machine.name} to {wanted}",
                 _WHY.get(
-                    program,
+                    component,
                     "This component is upgraded one node at a time; another replica takes over as leader.",
                 ),
                 PROGRAM,
@@ -235,12 +238,12 @@ def _kubernetes(draft: Draft, machines: Sequence[Machine], wanted: str) -> None:
                 settings={
                     "address": machine.address,
                     "node": machine.name,
-                    "program": program,
-                    "place": place,
+                    "program": component,
+                    "place": config_path,
                     "version": wanted,
                 },
             )
-            if api:
+            if is_api_server:
                 last = draft.add(
                     f"kubernetes/api-after-{machine.name}",
                     "kubernetes.api",

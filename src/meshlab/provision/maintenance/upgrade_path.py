@@ -1,4 +1,4 @@
-"""Whether an upgrade goes from the versions that run to the one that the spec names."""
+"""Check that an upgrade from the running versions to those in the spec is supported."""
 
 from __future__ import annotations
 
@@ -10,45 +10,34 @@ from meshlab.review.versions.compatibility import numbers
 
 
 def refuse_path(software: str, runs: Mapping[str, str], wanted: str) -> None:
-    """Refuses what is no supported path: back, or over a minor release (facts: talos-omni-kubespan §5.4).
+    """Raise `CannotPlan` for a downgrade, or an upgrade that skips a minor release.
 
     Parameters
     ----------
     software
         ``Talos`` or ``Kubernetes``.
-    runs
-        The version that runs, by machine.
-
-    Raises
-    ------
-    CannotPlan
-        Names the machine, why, and what to write into the spec.
+    running_versions
+        The current version of each machine, by name.
     """
     for machine, version in runs.items():
-        there = numbers(version)
+        current = numbers(version)
         goal = numbers(wanted)
-        if there > goal:
+        if current > goal:
             raise CannotPlan(
                 f"{machine} runs {software} {version}, but the spec has {wanted}: downgrades are not supported, as"
                 f" older releases may not read newer data. Set {version} in the spec"
             )
-        if there[0] != goal[0] or goal[1] > there[1] + 1:
+        if current[0] != goal[0] or goal[1] > current[1] + 1:
             raise CannotPlan(
                 f"{machine} runs {software} {version}, but the spec has {wanted}: upgrades cannot skip a minor"
-                f" release. Upgrade to the latest {there[0]}.{there[1] + 1} patch first"
+                f" release. Upgrade to the latest {current[0]}.{current[1] + 1} patch first"
             )
 
 
 def refuse_pair(talos: str, kubernetes: str) -> None:
-    """Refuses a Talos that does not run a Kubernetes (`data/versions.csv`); one that the table lacks is not judged.
-
-    Raises
-    ------
-    CannotPlan
-        Says which it runs.
-    """
-    if why := mismatch(talos, kubernetes):
-        raise CannotPlan(f"{why}: order the Talos and Kubernetes upgrades so that they stay compatible")
+    """Raise `CannotPlan` if `data/versions.csv` shows the versions as incompatible. Unlisted Talos versions pass."""
+    if reason := mismatch(talos, kubernetes):
+        raise CannotPlan(f"{reason}: order the Talos and Kubernetes upgrades so that they stay compatible")
 
 
 def refuse_unmanaged(software: str, wanted: str) -> None:

@@ -66,9 +66,9 @@ class Failing:
 
 def impatient(target: Target, connections: object, deadline_s: float = 20.0) -> Context:
     waits = dict.fromkeys(("chains_ready", "pods_running", "nodes_ready", "kubernetes_api"), deadline_s)
-    found = context(replace(target, patience=Patience(poll=0.001, retries=0.005, **waits)))
-    found.strongbox.put("ethereum jwt", Secret(STORED), replace=True)
-    return found.within(connections=connections)
+    base = context(replace(target, patience=Patience(poll=0.001, retries=0.005, **waits)))
+    base.strongbox.put("ethereum jwt", Secret(STORED), replace=True)
+    return base.within(connections=connections)
 
 
 def failure(step: Step, here: Context) -> str:
@@ -99,9 +99,9 @@ def test_a_wait_stops_and_quotes_the_cause(cluster: Topology, target: Target, st
 
 def test_a_crash_loop_blocks_neither_planning_nor_other_waits(cluster: Topology, target: Target) -> None:
     plan = plan_bringup(cluster, target, looked=False)
-    here = impatient(target, Failing("solana-0", "CrashLoopBackOff"), deadline_s=0.1)
-    assert isinstance(operation_for(plan["chains/solana"]).probe(here), Absent)
-    assert "solana-0" not in failure(plan["chains/tron"], here)
+    run_context = impatient(target, Failing("solana-0", "CrashLoopBackOff"), deadline_s=0.1)
+    assert isinstance(operation_for(plan["chains/solana"]).probe(run_context), Absent)
+    assert "solana-0" not in failure(plan["chains/tron"], run_context)
 
 
 def test_a_crashing_api_server_is_read_through_talos(cluster: Topology, target: Target) -> None:
@@ -155,5 +155,12 @@ def test_a_container_that_recovered_gets_a_new_grace_period() -> None:
     ready["status"]["containerStatuses"][0]["ready"] = True
     crashed = pod("p", CRASH, 2)
     watch = FailureWatch(120)
-    seen = {0: pod("p", "", 0), 5: pod("p", CRASH, 1), 20: ready, 3000: ready, 3600: crashed, 3720: crashed}
-    assert [now for now, state in seen.items() if watch.stuck([state], now)] == [3720]
+    observations = {
+        0: pod("p", "", 0),
+        5: pod("p", CRASH, 1),
+        20: ready,
+        3000: ready,
+        3600: crashed,
+        3720: crashed,
+    }
+    assert [now for now, state in observations.items() if watch.stuck([state], now)] == [3720]

@@ -1,4 +1,4 @@
-"""Kubernetes objects of the same name, and credentials that lead to another cluster."""
+"""meshlab leaves alone Kubernetes objects that it did not create, and clusters that it does not own."""
 
 from __future__ import annotations
 
@@ -68,11 +68,11 @@ def test_every_object_of_a_bring_up_is_refused_if_someone_else_created_it(
     steps.append(replace(steps[0], id="kubernetes/writes", operation="kubernetes.writes"))
     assert {step.operation for step in steps} == naming_operations("kubernetes")
     for step in steps:
-        theirs = plant(context, manifest_of(step))
-        assert assert_refused(step, context) == [theirs["metadata"]["uid"]]
+        foreign = plant(context, manifest_of(step))
+        assert assert_refused(step, context) == [foreign["metadata"]["uid"]]
         if step.operation != "kubernetes.writes":
             assert_refused(replace(step, intent="remove"), context)
-        assert context.connections.kubernetes.read(theirs) == theirs
+        assert context.connections.kubernetes.read(foreign) == foreign
 
 
 def test_an_edited_object_stays_owned_and_a_recreated_one_does_not(context: Context, plan: Plan) -> None:
@@ -102,9 +102,9 @@ def test_objects_of_a_release_are_known_by_field_manager_or_creation_time(
     plant(context, manifest_of(account))
     with Journal(tmp_path / "released.sqlite", clock=lambda: time.time() - age_s) as journal:
         journal.add("released", account.id, Kind.RESULT)
-        found = find_unowned([namespace, account], context.within(journal=journal)).by_step
-    assert not found[namespace.id]
-    assert (not found[account.id]) is owned
+        unowned = find_unowned([namespace, account], context.within(journal=journal)).by_step
+    assert not unowned[namespace.id]
+    assert (not unowned[account.id]) is owned
 
 
 @pytest.mark.parametrize("credentials", ["kubeconfig", "client"])
@@ -121,7 +121,7 @@ def test_a_destroy_does_not_delete_the_services_of_another_cluster(
         "spec": {"type": "LoadBalancer", "ports": [{"port": 80}]}
     }
 
-    def leading_to(api: Any, kubeconfig: str) -> Target:
+    def make_target(api: Any, kubeconfig: str) -> Target:
         api.apply(core("Node", "master-1"))
         api.apply(service)
         if credentials == "client":
@@ -129,15 +129,17 @@ def test_a_destroy_does_not_delete_the_services_of_another_cluster(
         (tmp_path / "kubeconfig").write_text(kubeconfig)
         return replace(target, kubeconfig=str(tmp_path / "kubeconfig"))
 
-    ours = context.connections.kubernetes
-    with opened(leading_to(ours, context.strongbox.need(KUBECONFIG).reveal_text()), "hybrid") as right:
-        settle(step, right)
-    assert ours.read(service) is None
+    owned_api = context.connections.kubernetes
+    with opened(
+        make_target(owned_api, context.strongbox.need(KUBECONFIG).reveal_text()), "hybrid"
+    ) as owned_context:
+        settle(step, owned_context)
+    assert owned_api.read(service) is None
     monkeypatch.setattr(pki, "authority", cache(pki.authority.__wrapped__))
-    with closing(Servers()) as other, other.connect() as theirs:
-        with opened(leading_to(theirs, json.dumps(other.kubeconfig())), "hybrid") as wrong:
-            assert_refused(step, wrong)
-        assert theirs.read(service) is not None
+    with closing(Servers()) as other, other.connect() as foreign:
+        with opened(make_target(foreign, json.dumps(other.kubeconfig())), "hybrid") as foreign_context:
+            assert_refused(step, foreign_context)
+        assert foreign.read(service) is not None
 
 
 def test_a_pod_and_a_lease_with_meshlabs_names_are_left_alone(context: Context) -> None:

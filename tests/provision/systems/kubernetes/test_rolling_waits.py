@@ -170,7 +170,7 @@ def test_the_drain_preview_uses_the_running_pods_if_they_can_be_read(fake, clust
     debug = pod("debug", "")
     debug["spec"]["containers"] = [{"name": "shell", "image": "busybox"}]
     fake.objects = {
-        "nodes": [node("old", name=one.name, address=one.address) for one in cluster.machines],
+        "nodes": [node("old", name=machine.name, address=machine.address) for machine in cluster.machines],
         "pods": [debug],
     }
     request = Asked(reboot=("worker-1",))

@@ -47,14 +47,16 @@ NIGHTLY = (pytest.mark.long, pytest.mark.nightly)
 
 @pytest.fixture
 def site(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Racks]:
-    with racks(tmp_path, getattr(request, "param", "omni")) as made:
-        yield made
+    with racks(tmp_path, getattr(request, "param", "omni")) as rack_site:
+        yield rack_site
 
 
 def as_released(plan: Plan) -> Plan:
     """Return the plan as release 440d48ed stored it: no inspections, and revocation right after the joins."""
     steps = (
-        replace(step, needs=tuple(n for n in step.needs if not n.endswith(("-inspected", "/running"))))
+        replace(
+            step, needs=tuple(need for need in step.needs if not need.endswith(("-inspected", "/running")))
+        )
         for step in plan
         if step.operation != "omni.inspected"
     )
@@ -136,15 +138,17 @@ def test_talos_is_installed_on_the_disk_in_the_spec(site: Racks, version: str) -
     until(lambda: all(machine.disk.installed for machine in machines), "the installation")
     assert [machine.disk.device for machine in machines] == ["sda", "sda"]
     with opened(site.target, "lab") as context:
-        known = context.within(results=context.journal.settled(plan.run))
-        assert operation_for(plan["omni/cluster"]).probe(known) == Found({"cluster": "lab"})
+        with_results = context.within(results=context.journal.settled(plan.run))
+        assert operation_for(plan["omni/cluster"]).probe(with_results) == Found({"cluster": "lab"})
 
 
 def test_an_earlier_disk_selection_is_corrected_before_the_machine_is_allocated(site: Racks) -> None:
     site.omni.set_version("v1.11.0")
     site.client.create(types.INSTALL_DISK, "worker-1", types.INSTALL_DISK.spec_class(disk="/dev/nvme0n1"))
     text = template(site.plan()["omni/cluster"].settings, {name: name for name in HOSTS})
-    changes = [(one.verb, one.kind) for one in clusters.changes(site.client, text) if one.id == "worker-1"]
+    changes = [
+        (item.verb, item.kind) for item in clusters.changes(site.client, text) if item.id == "worker-1"
+    ]
     assert changes == [("update", types.INSTALL_DISK), ("create", types.MACHINE_SET_NODE)]
 
 
@@ -266,7 +270,7 @@ def test_every_call_needs_the_role_that_omni_requires(site: Racks) -> None:
         "close",
     }
 
-    def allowed(role: str, call: Any) -> bool:
+    def is_allowed(role: str, call: Any) -> bool:
         site.set_role(role)
         try:
             call()
@@ -275,7 +279,7 @@ def test_every_call_needs_the_role_that_omni_requires(site: Racks) -> None:
         return True
 
     for name, (roles, call) in calls.items():
-        assert [role for role in ("None", *readers) if allowed(role, call)] == roles, name
+        assert [role for role in ("None", *readers) if is_allowed(role, call)] == roles, name
 
 
 @pytest.mark.parametrize(
@@ -296,14 +300,14 @@ def test_media_are_made_before_a_run_and_the_bring_up_keeps_their_token(site: Ra
     with pytest.raises(NotApproved) as refusal:
         live.media(tmp_path / "media")
     assert valid_tokens(site.client, "lab") == [] and not (tmp_path / "media").exists()
-    made = live.media(tmp_path / "media", approve=str(refusal.value).split("'")[1])
+    media = live.media(tmp_path / "media", approve=str(refusal.value).split("'")[1])
     (token,) = valid_tokens(site.client, "lab")
-    assert all(token in path.read_text() for path in made.files) and token not in repr(made)
+    assert all(token in path.read_text() for path in media.files) and token not in repr(media)
     assert live.plan().plan.actions["omni/join-token"] == "unchanged"
 
 
 class Crash(BaseException):
-    """Ends a run without a record in the journal."""
+    """Aborts a run without writing a journal record."""
 
 
 @pytest.mark.long
@@ -322,7 +326,7 @@ def test_a_crash_at_every_boundary_and_after_every_write_leaves_one_cluster(
             seen.add(where)
             raise Crash
 
-    def crashing(client: OmniClient, service: str, method: str, request: Any, metadata: Any) -> Any:
+    def send_then_crash(client: OmniClient, service: str, method: str, request: Any, metadata: Any) -> Any:
         reply = send(client, service, method, request, metadata)
         if method not in ("Get", "List"):
             crash_once(method, str(request) if service == "cosi.resource.State" else "")
@@ -334,7 +338,7 @@ def test_a_crash_at_every_boundary_and_after_every_write_leaves_one_cluster(
                 assert site.run(plan, boundary=crash_once) is Outcome.DONE, site.text
                 return
 
-    monkeypatch.setattr(OmniClient, "_once", crashing)
+    monkeypatch.setattr(OmniClient, "_once", send_then_crash)
     finish(site.plan("omni/join-token"))
     assert len(valid_tokens(site.client, "lab")) == 1
     machines = [site.boot(name) for name in HOSTS]
@@ -345,7 +349,7 @@ def test_a_crash_at_every_boundary_and_after_every_write_leaves_one_cluster(
     finish(replace(removal, steps=(replace(removal["remove/omni/cluster"], needs=()),)))
     assert not clusters.of_cluster(site.client, "lab") and not labelled.ours(site.client, "lab")
     if version == "v1.11.0":
-        assert [dict(one.annotations) for one in site.client.resources(types.INSTALL_DISK)] == [{}, {}]
+        assert [dict(item.annotations) for item in site.client.resources(types.INSTALL_DISK)] == [{}, {}]
     assert len(seen) > 40
 
 
@@ -397,7 +401,10 @@ def test_the_audit_log_is_optional_and_is_collected_without_passwords(site, monk
     events = [
         json.loads(line)["event_data"] for line in _audit(lambda: nullcontext(site.client), time.time())
     ]
-    assert [e["config_patch"]["data"] for e in events if "config_patch" in e] == ["<redacted>", "machine: {}"]
+    assert [event["config_patch"]["data"] for event in events if "config_patch" in event] == [
+        "<redacted>",
+        "machine: {}",
+    ]
     assert authors(site.client)
 
     def disabled(*_):

@@ -1,4 +1,4 @@
-"""Omni: clusters and parts of the same name, locks, other people's settings, and the diff of an update."""
+"""Ownership in Omni: name collisions, locks, settings that others added, and secrets in diffs."""
 
 from __future__ import annotations
 
@@ -41,8 +41,8 @@ from support.provision.omni_designs import NO_MACHINES
 
 @pytest.fixture
 def site(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Racks]:
-    with racks(tmp_path, getattr(request, "param", "omni")) as made:
-        yield made
+    with racks(tmp_path, getattr(request, "param", "omni")) as rack_site:
+        yield rack_site
 
 
 def plant_cluster(site: Racks) -> None:
@@ -50,14 +50,14 @@ def plant_cluster(site: Racks) -> None:
 
 
 def versions(site: Racks) -> dict[tuple[str, str], str]:
-    return {(one.type, one.id): one.version for one in clusters.of_cluster(site.client, "lab")}
+    return {(item.type, item.id): item.version for item in clusters.of_cluster(site.client, "lab")}
 
 
 def set_lock(site: Racks, kind: Any, id: str, locked: bool) -> None:
     key = types.CLUSTER_LOCKED if kind is types.CLUSTER else types.LOCKED
-    there = site.client.get(kind, id)
-    others = {name: value for name, value in there.annotations.items() if name != key}
-    site.client.update(there, there.spec, annotations=others | ({key: ""} if locked else {}))
+    live = site.client.get(kind, id)
+    others = {name: value for name, value in live.annotations.items() if name != key}
+    site.client.update(live, live.spec, annotations=others | ({key: ""} if locked else {}))
 
 
 def relabel(site: Racks, machine: str, rack: str) -> Plan:
@@ -74,7 +74,7 @@ def test_a_cluster_of_the_same_name_is_destroyed_only_after_adoption(site: Racks
     for plan in (plan_bringup, destroy):
         with pytest.raises(NotOwned, match="cluster lab"):
             plan(site.topology, site.target)
-    assert "unowned" in {one.action for one in drift(site.topology, site.target).differences}
+    assert "unowned" in {item.action for item in drift(site.topology, site.target).differences}
     assert site.run(approved_earlier) is Outcome.NEEDS_YOU
 
     site.target.save(tmp_path / "target.json")
@@ -102,22 +102,22 @@ def test_every_part_of_a_template_needs_its_own_proof(site: Racks) -> None:
     plan = site.installation()
     settings = plan["omni/cluster"].settings
     changes = clusters.changes(site.client, template(settings, uuids), beside(settings, uuids))
-    assert {one.kind.name for one in changes} == {
+    assert {item.kind.name for item in changes} == {
         *MARKED,
         types.MACHINE_SET_NODE.name,
         types.MACHINE_LABELS.name,
     }
     with opened(site.target, "lab") as context:
-        for change in (one for one in changes if one.kind.name in MARKED):
+        for change in (item for item in changes if item.kind.name in MARKED):
             if change.kind is types.INSTALL_DISK:
                 change.wanted.spec.disk = "/dev/nvme0n1"
             clusters.sync(site.client, [change], patiently)
-            (found,) = find_unowned(plan, context).distinct
-            assert found.uid.startswith(f"{change.kind.name}/{change.id}@")
-            with pytest.raises(StepFailed, match=found.description):
+            (unowned,) = find_unowned(plan, context).distinct
+            assert unowned.uid.startswith(f"{change.kind.name}/{change.id}@")
+            with pytest.raises(StepFailed, match=unowned.description):
                 for step in plan:
                     check_step(operation_for(step), context, writing=False)
-            context.ownership.record([found.uid])
+            context.ownership.record([unowned.uid])
 
 
 def test_a_cluster_in_the_journal_of_a_release_is_owned(site: Racks) -> None:
@@ -157,10 +157,10 @@ def test_an_update_stops_at_locks_and_keeps_what_others_added(site: Racks) -> No
         types.MACHINE_SET.spec_class(),
         {types.LABEL_CLUSTER: "lab", types.LABEL_WORKER: ""},
     )
-    for one in clusters.of_cluster(client, "lab"):
-        if one.type == types.CLUSTER.name:
-            one.spec.features.enable_workload_proxy = True
-        client.update(one, one.spec, {**one.labels, "team": "a"}, {**one.annotations, "ticket": "7"})
+    for item in clusters.of_cluster(client, "lab"):
+        if item.type == types.CLUSTER.name:
+            item.spec.features.enable_workload_proxy = True
+        client.update(item, item.spec, {**item.labels, "team": "a"}, {**item.annotations, "ticket": "7"})
 
     update = relabel(site, "worker-1", "b")
     plan = plan_bringup(site.topology, site.target)
@@ -181,9 +181,9 @@ def test_an_update_stops_at_locks_and_keeps_what_others_added(site: Racks) -> No
 
     set_lock(site, types.MACHINE_SET_NODE, worker, True)
     assert site.run(relabel(site, "master-1", "c")) is Outcome.DONE, site.text
-    parts = {one.id: one for one in clusters.of_cluster(client, "lab")}
+    parts = {item.id: item for item in clusters.of_cluster(client, "lab")}
     assert {"500-no-proxy", "lab-gpu"} <= parts.keys()
-    assert all((one.labels["team"], one.annotations["ticket"]) == ("a", "7") for one in parts.values())
+    assert all((item.labels["team"], item.annotations["ticket"]) == ("a", "7") for item in parts.values())
     assert parts["lab"].spec.features.enable_workload_proxy and types.LOCKED in parts[worker].annotations
     with opened(site.target, "lab") as context:
         operation_for(plan["omni/talosconfig"]).perform(context)
@@ -238,6 +238,6 @@ def test_a_revoked_kubeconfig_is_reissued(site: Racks) -> None:
 def test_a_diff_hides_secrets_on_both_sides(text: str) -> None:
     secret = labelled.patch("lab", "a", text)
     plain = labelled.patch("lab", "a", "machine: {}")
-    for wanted, there in ((secret, plain), (plain, secret), (secret, None), (None, secret)):
-        edits = differences(clusters.Change(types.CONFIG_PATCH, secret.id, wanted, there))
+    for desired, live in ((secret, plain), (plain, secret), (secret, None), (None, secret)):
+        edits = differences(clusters.Change(types.CONFIG_PATCH, secret.id, desired, live))
         assert edits and "hunter2" not in str([(edit.to_dict(), edit.lines()) for edit in edits])

@@ -1,4 +1,4 @@
-"""The steps that ask Omni, on an emulated one: what is refused early, and what is not called done too soon."""
+"""Omni bring-up and destroy steps against the emulator: preconditions and completion checks."""
 
 from __future__ import annotations
 
@@ -54,19 +54,19 @@ def with_settings(step: Step, **changes: Any) -> Step:
 
 
 def told(folder: Path, subnet: int, target: Target, story: Callable[[Joined, Target], None]) -> None:
-    """Runs a story, which blocks, beside an Omni with two machines that the target leads to."""
+    """Run a blocking scenario against an emulated Omni with two joined machines."""
 
-    async def around() -> None:
-        async with joined(folder, subnet) as here:
-            await call(story, here, here.led_to(target))
+    async def run() -> None:
+        async with joined(folder, subnet) as site:
+            await call(story, site, site.led_to(target))
 
-    asyncio.run(around())
+    asyncio.run(run())
 
 
 def test_what_omni_does_not_offer_and_disks_that_are_not_there_are_refused_before_a_cluster_is_asked_for(
     tmp_path: Path, target: Target, plan: Plan
 ) -> None:
-    def story(here: Joined, at: Target) -> None:
+    def scenario(here: Joined, at: Target) -> None:
         with opened(at, "hybrid") as context:
             assert isinstance(operation_for(plan["omni/account"]).probe(context), Found)
             newer = with_settings(plan["omni/account"], kubernetes="v1.99.0")
@@ -74,90 +74,92 @@ def test_what_omni_does_not_offer_and_disks_that_are_not_there_are_refused_befor
                 operation_for(newer).probe(context)
 
             rack = {"address": here.worker.hardware.address, "made_by": []}
-            there = with_settings(plan["omni/worker-1-joined"], disk="/dev/nvme0n1", **rack)
-            assert operation_for(there).probe(context) == Found({"uuid": here.worker.hardware.uuid})
-            other = with_settings(there, disk="/dev/sdz")
+            join_step = with_settings(plan["omni/worker-1-joined"], disk="/dev/nvme0n1", **rack)
+            assert operation_for(join_step).probe(context) == Found({"uuid": here.worker.hardware.uuid})
+            other = with_settings(join_step, disk="/dev/sdz")
             with pytest.raises(StepFailed, match=r"no disk /dev/sdz .* disks: /dev/"):
                 operation_for(other).probe(context)
-            nobody = with_settings(there, address="10.9.9.9")
-            assert "`meshlab media`" in str(operation_for(nobody).probe(context))
+            unknown_address = with_settings(join_step, address="10.9.9.9")
+            assert "`meshlab media`" in str(operation_for(unknown_address).probe(context))
 
-    told(tmp_path, SUBNET, target, story)
+    told(tmp_path, SUBNET, target, scenario)
 
 
 def test_a_cluster_that_omni_calls_ready_before_it_has_counted_its_machines_does_not_run(
     tmp_path: Path, target: Target, plan: Plan
 ) -> None:
-    """As a real Omni does for the moment between a machine set and its first machine."""
+    """Real Omni briefly reports ready between the creation of a machine set and its first machine."""
 
-    def story(here: Joined, at: Target) -> None:
+    def scenario(here: Joined, at: Target) -> None:
         clusters.sync(here.client, clusters.changes(here.client, NO_MACHINES), patiently)
         patiently(lambda: [] if here.client.find(types.CLUSTER_STATUS, "hybrid") else ["no word of it"])
         status = here.client.get(types.CLUSTER_STATUS, "hybrid").spec
         assert status.ready and not status.machines.total
         with opened(at, "hybrid") as context:
-            known = context.within(results={"omni/worker-1-joined": {"uuid": here.worker.hardware.uuid}})
+            with_results = context.within(
+                results={"omni/worker-1-joined": {"uuid": here.worker.hardware.uuid}}
+            )
             running = with_settings(plan["omni/running"], joined_by={"worker-1": "omni/worker-1-joined"})
-            assert isinstance(operation_for(running).probe(known), Absent)
+            assert isinstance(operation_for(running).probe(with_results), Absent)
 
-    told(tmp_path, SUBNET + 1, target, story)
+    told(tmp_path, SUBNET + 1, target, scenario)
 
 
 def test_a_destroy_does_not_wait_for_a_silent_instance_and_names_a_silent_machine_that_it_waits_for(
     tmp_path: Path, target: Target, cluster: Topology
 ) -> None:
-    """A real Omni lets a cluster go only once it has reset each machine (machineconfig/status.go, ``reset``)."""
+    """Real Omni deletes a cluster only after resetting each machine (machineconfig/status.go, ``reset``)."""
     step = destroy(cluster, target, "omni", looked=False)["remove/omni/cluster"]
     assert step.settings["cloud"] == [machine.address for machine in cluster.control_plane]
 
-    def story(here: Joined, at: Target) -> None:
-        dead = here.master.hardware.address
-        patiently(lambda: [one.id for one in here.client.machines() if one.spec.connected][1:])
+    def scenario(here: Joined, at: Target) -> None:
+        offline_address = here.master.hardware.address
+        patiently(lambda: [machine.id for machine in here.client.machines() if machine.spec.connected][1:])
         with opened(at, "reference") as context:
             impatient = replace(at, patience=replace(at.patience, deletion=0.0))
             with pytest.raises(StepFailed, match=r"master-1 \(disconnected\): .* --leave-out"):
                 operation_for(with_settings(step, cloud=[])).undo(context.within(target=impatient))
-            operation_for(with_settings(step, cloud=[dead])).undo(context)
+            operation_for(with_settings(step, cloud=[offline_address])).undo(context)
         assert here.client.resources(types.CLUSTER) == []
-        assert [one.id for one in here.client.machines()] == [here.worker.hardware.uuid]
+        assert [machine.id for machine in here.client.machines()] == [here.worker.hardware.uuid]
 
-    async def around() -> None:
-        async with joined(tmp_path, SUBNET + 4) as here:
-            await here.bring_up()
-            await here.master.power_off()
-            await call(story, here, here.led_to(target))
+    async def run() -> None:
+        async with joined(tmp_path, SUBNET + 4) as site:
+            await site.bring_up()
+            await site.master.power_off()
+            await call(scenario, site, site.led_to(target))
 
-    asyncio.run(around())
+    asyncio.run(run())
 
 
 def test_a_lost_machine_has_left_the_cluster_when_its_step_is_done(
     tmp_path: Path, target: Target, plan: Plan
 ) -> None:
-    """A real Omni forgets the machine first, and lets go of its part of the cluster ten seconds later."""
+    """Real Omni unlinks the machine first, and deletes its cluster resources ten seconds later."""
     lost = {"address": "", "lost": True}
     step = replace(plan["omni/cluster"], operation="omni.member", intent="remove", settings=lost)
 
-    def story(here: Joined, at: Target) -> None:
+    def scenario(here: Joined, at: Target) -> None:
         uuid = here.worker.hardware.uuid
         address = here.worker.hardware.address
         with opened(at, "reference") as context:
-            done = operation_for(with_settings(step, address=address)).undo(context)
-        assert done == {"machines": [uuid]}
+            result = operation_for(with_settings(step, address=address)).undo(context)
+        assert result == {"machines": [uuid]}
         assert here.client.find(types.CLUSTER_MACHINE_STATUS, uuid) is None
 
-    async def around() -> None:
-        async with joined(tmp_path, SUBNET + 5) as here:
-            await here.bring_up()
-            await here.worker.power_off()
-            await call(story, here, here.led_to(target))
+    async def run() -> None:
+        async with joined(tmp_path, SUBNET + 5) as site:
+            await site.bring_up()
+            await site.worker.power_off()
+            await call(scenario, site, site.led_to(target))
 
-    asyncio.run(around())
+    asyncio.run(run())
 
 
 def test_another_version_in_the_spec_is_no_upgrade_by_the_way(
     tmp_path: Path, target: Target, plan: Plan
 ) -> None:
-    def story(here: Joined, at: Target) -> None:
+    def scenario(here: Joined, at: Target) -> None:
         step = plan["omni/cluster"]
         older = with_settings(step, cluster={**step.settings["cluster"], "talos_version": "v1.13.0"})
         with opened(at, "hybrid") as context:
@@ -167,34 +169,34 @@ def test_another_version_in_the_spec_is_no_upgrade_by_the_way(
             (reason,) = operation_for(older).unmet(context)
             assert values(reason)[:2] == ["v1.13.9", "v1.13.0"]
 
-    told(tmp_path, SUBNET + 3, target, story)
+    told(tmp_path, SUBNET + 3, target, scenario)
 
 
 def test_the_media_hold_a_token_that_lets_machines_in_and_nobody_else_reads_them(
     tmp_path: Path, target: Target, plan: Plan
 ) -> None:
     spec = data_file("reference.yaml")
-    written = tmp_path / "media"
+    media_directory = tmp_path / "media"
 
-    def story(here: Joined, at: Target) -> None:
+    def scenario(here: Joined, at: Target) -> None:
         at.save(tmp_path / "target.json")
         with pytest.raises(InputError, match="--approve"):
-            media(spec, str(tmp_path / "target.json"), written)
+            media(spec, str(tmp_path / "target.json"), media_directory)
         assert len(here.client.resources(types.JOIN_TOKEN)) == 1
-        media(spec, str(tmp_path / "target.json"), written, yes=True)
-        media(spec, str(tmp_path / "target.json"), written)
+        media(spec, str(tmp_path / "target.json"), media_directory, yes=True)
+        media(spec, str(tmp_path / "target.json"), media_directory)
         (token,) = valid_tokens(here.client, "hybrid")
-        arguments = (written / "kernel-arguments").read_text().split()
+        arguments = (media_directory / "kernel-arguments").read_text().split()
         assert f"siderolink.api={here.omni.url}?jointoken={token}" in arguments
-        schematic = yaml_text.load((written / "schematic.yaml").read_text())
+        schematic = yaml_text.load((media_directory / "schematic.yaml").read_text())
         assert schematic == {"customization": {"extraKernelArgs": arguments}}
-        assert {path.stat().st_mode & 0o777 for path in written.iterdir()} == {0o600}
+        assert {path.stat().st_mode & 0o777 for path in media_directory.iterdir()} == {0o600}
 
-    told(tmp_path, SUBNET + 2, target, story)
+    told(tmp_path, SUBNET + 2, target, scenario)
 
 
 def instance(address: str, id: str, cluster: str, *, connected: bool) -> Any:
-    """An instance as Omni has it."""
+    """Return a fake of Omni's record of an EC2 instance."""
     spec = SimpleNamespace(
         cluster=cluster,
         connected=connected,
@@ -206,32 +208,34 @@ def instance(address: str, id: str, cluster: str, *, connected: bool) -> Any:
 
 @pytest.fixture
 def terminated(monkeypatch: pytest.MonkeyPatch) -> set[str]:
-    """The instances that AWS has no more."""
-    gone: set[str] = set()
-    monkeypatch.setattr("meshlab.provision.systems.omni.calls.terminated", lambda _, ids: gone & set(ids))
-    return gone
+    """The IDs of the instances that AWS reports as terminated."""
+    instance_ids: set[str] = set()
+    monkeypatch.setattr(
+        "meshlab.provision.systems.omni.calls.terminated", lambda _, ids: instance_ids & set(ids)
+    )
+    return instance_ids
 
 
 def test_a_machine_of_another_cluster_at_the_same_address_is_not_forgotten(
     target: Target, plan: Plan, terminated: set[str]
 ) -> None:
-    """Omni calls a machine connected for minutes after it went: what AWS says of its instance comes first."""
+    """Omni reports a terminated instance as connected for minutes, so its state in AWS takes precedence."""
     address = plan["omni/cluster"].settings["cloud"][0]
-    forgotten = []
-    there = [
+    unlinked = []
+    machines = [
         instance(address, "new", "", connected=True),
         instance(address, "old", "hybrid", connected=False),
         instance(address, "just-gone", "hybrid", connected=True),
         instance(address, "theirs", "other", connected=False),
     ]
-    omni = SimpleNamespace(machines=lambda: there, remove=lambda kind, id: forgotten.append(id))
-    replacing: Any = operation_for(plan["omni/cluster"])
+    omni = SimpleNamespace(machines=lambda: machines, remove=lambda kind, id: unlinked.append(id))
+    operation: Any = operation_for(plan["omni/cluster"])
     with opened(target, "hybrid") as context:
-        replacing._forget_replaced(context, omni, {"new"})
-        assert forgotten == ["old"]
+        operation._forget_replaced(context, omni, {"new"})
+        assert unlinked == ["old"]
         terminated.add("i-just-gone")
-        replacing._forget_replaced(context, omni, {"new"})
-    assert forgotten == ["old", "old", "just-gone"]
+        operation._forget_replaced(context, omni, {"new"})
+    assert unlinked == ["old", "old", "just-gone"]
 
 
 def test_a_terminated_instance_is_forgotten_while_omni_still_calls_it_connected(
@@ -239,8 +243,11 @@ def test_a_terminated_instance_is_forgotten_while_omni_still_calls_it_connected(
 ) -> None:
     step = destroy(cluster, target, "omni", looked=False)["remove/omni/machines"]
     address = step.settings["addresses"][0]
-    there = [instance(address, "ours", "", connected=True), instance(address, "theirs", "", connected=False)]
-    omni = SimpleNamespace(machines=lambda: there)
+    machines = [
+        instance(address, "ours", "", connected=True),
+        instance(address, "theirs", "", connected=False),
+    ]
+    omni = SimpleNamespace(machines=lambda: machines)
     monkeypatch.setattr("meshlab.provision.systems.omni.leaving.asking_omni", lambda *_: nullcontext(omni))
     with opened(target, cluster.name) as context:
         context.ownership.record(["i-ours"])
@@ -256,12 +263,12 @@ def test_a_machine_at_the_same_address_in_another_clusters_rack_is_not_taken(
     network = SimpleNamespace(addresses=[f"{step.settings['address']}/24"])
     hardware = SimpleNamespace(blockdevices=[])
 
-    def found(*clusters: str) -> object:
+    def probe_with(*clusters: str) -> object:
         specs = [
             SimpleNamespace(cluster=name, connected=True, network=network, hardware=hardware)
             for name in clusters
         ]
-        machines = [SimpleNamespace(id=one.cluster or "free", spec=one, labels={}) for one in specs]
+        machines = [SimpleNamespace(id=spec.cluster or "free", spec=spec, labels={}) for spec in specs]
         omni = SimpleNamespace(machines=lambda: machines)
         monkeypatch.setattr(
             "meshlab.provision.systems.omni.joining.asking_omni", lambda *_: nullcontext(omni)
@@ -269,26 +276,26 @@ def test_a_machine_at_the_same_address_in_another_clusters_rack_is_not_taken(
         with opened(target, "hybrid") as context:
             return operation_for(step).probe(context)
 
-    assert isinstance(found("theirs"), Absent)
-    assert found("theirs", "") == Found({"uuid": "free"})
-    assert found("theirs", "hybrid") == Found({"uuid": "hybrid"})
+    assert isinstance(probe_with("theirs"), Absent)
+    assert probe_with("theirs", "") == Found({"uuid": "free"})
+    assert probe_with("theirs", "hybrid") == Found({"uuid": "hybrid"})
 
 
 def test_disks_are_encrypted_by_omni_where_the_spec_says_so(cluster: Topology, target: Target) -> None:
-    """The simulator lets such machines boot only while Omni answers: what is brought up has to be the same."""
+    """The simulator assumes that encrypted machines need Omni to boot, so the real cluster must match."""
     assert cluster.orchestrator is not None
-    locked = cluster.with_component(replace(cluster.orchestrator, disk_encryption=True))
-    found = []
-    for topology in (cluster, locked):
+    encrypted = cluster.with_component(replace(cluster.orchestrator, disk_encryption=True))
+    flags = []
+    for topology in (cluster, encrypted):
         settings = plan_bringup(topology, target, mode="omni", looked=False)["omni/cluster"].settings
-        (wanted, *_) = read(template(settings, {name: str(uuid4()) for name in settings["nodes"]}))
-        found.append(wanted.spec.features.disk_encryption)
-    assert found == [False, True]
+        (desired, *_) = read(template(settings, {name: str(uuid4()) for name in settings["nodes"]}))
+        flags.append(desired.spec.features.disk_encryption)
+    assert flags == [False, True]
 
 
 def mode_of(cluster: Topology, target: Target) -> str:
-    with situation_of(cluster, target) as now:
-        return now.mode()
+    with situation_of(cluster, target) as observed:
+        return observed.mode()
 
 
 def test_who_configures_the_machines_is_said_by_the_target_or_else_by_the_spec(
@@ -298,15 +305,15 @@ def test_who_configures_the_machines_is_said_by_the_target_or_else_by_the_spec(
     assert mode_of(cluster, target) == "direct"
     assert mode_of(cluster, replace(target, mode="omni")) == "omni"
     assert mode_of(cluster, real) == "omni"
-    without = tuple(one for one in cluster.components if one is not cluster.orchestrator)
+    without = tuple(component for component in cluster.components if component is not cluster.orchestrator)
     assert mode_of(replace(cluster, components=without), real) == "direct"
     assert mode_of(cluster, replace(real, mode="direct")) == "direct"
 
 
 def test_a_cluster_stays_with_who_configured_its_machines(cluster: Topology, target: Target) -> None:
     with opened(target, cluster.name) as context:
-        own = Talosconfig.issue(SecretsBundle.generate(), cluster.name)
-        context.strongbox.put(TALOSCONFIG, own.to_yaml())
+        talosconfig = Talosconfig.issue(SecretsBundle.generate(), cluster.name)
+        context.strongbox.put(TALOSCONFIG, talosconfig.to_yaml())
     assert mode_of(cluster, replace(target, mode="omni")) == "direct"
     with pytest.raises(CannotPlan, match="omit --mode omni"):
         plan_bringup(cluster, target, mode="omni", looked=False)
@@ -315,23 +322,23 @@ def test_a_cluster_stays_with_who_configured_its_machines(cluster: Topology, tar
 def test_backups_extensions_and_how_many_workers_go_at_once_reach_omni_and_come_back_in_an_import(
     tmp_path: Path, cluster: Topology, target: Target
 ) -> None:
-    wishes = {"backup_every": 5400.0, "extensions": ("siderolabs/nvme-cli",), "workers_at_once": 2}
-    wishing = cluster.with_component(replace(cluster["omni"], **wishes))
-    step = plan_bringup(wishing, target, mode="omni", looked=False)["omni/cluster"]
+    options = {"backup_every": 5400.0, "extensions": ("siderolabs/nvme-cli",), "workers_at_once": 2}
+    with_options = cluster.with_component(replace(cluster["omni"], **options))
+    step = plan_bringup(with_options, target, mode="omni", looked=False)["omni/cluster"]
     text = template(step.settings, {name: str(uuid4()) for name in step.settings["nodes"]})
-    wanted = {one.id: one.spec for one in read(text)}
-    assert wanted["hybrid"].backup_configuration.interval.seconds == 5400
-    assert list(wanted["schematic-hybrid"].extensions) == ["siderolabs/nvme-cli"]
-    assert wanted["hybrid-workers"].upgrade_strategy_config.rolling.max_parallelism == 2
-    assert not wanted["hybrid-control-planes"].HasField("upgrade_strategy_config")
-    (said,) = [part.said for part in stated_in(text, "t.yaml").parts if part.kind is Orchestrator]
-    assert said == {"disk_encryption": False, **wishes}
+    desired = {resource.id: resource.spec for resource in read(text)}
+    assert desired["hybrid"].backup_configuration.interval.seconds == 5400
+    assert list(desired["schematic-hybrid"].extensions) == ["siderolabs/nvme-cli"]
+    assert desired["hybrid-workers"].upgrade_strategy_config.rolling.max_parallelism == 2
+    assert not desired["hybrid-control-planes"].HasField("upgrade_strategy_config")
+    (imported,) = [part.said for part in stated_in(text, "t.yaml").parts if part.kind is Orchestrator]
+    assert imported == {"disk_encryption": False, **options}
 
 
 def test_other_extensions_are_no_installation_by_the_way_and_unnamed_ones_stay(
     tmp_path: Path, target: Target, plan: Plan
 ) -> None:
-    def story(here: Joined, at: Target) -> None:
+    def scenario(here: Joined, at: Target) -> None:
         bare = NO_MACHINES.replace("kind: Workers", f"kind: Workers\nmachines: [{here.worker.hardware.uuid}]")
         extended = bare.replace("talos:", "systemExtensions: [siderolabs/nvme-cli]\ntalos:")
         with pytest.raises(OmniError, match="is not available"):
@@ -349,20 +356,20 @@ def test_other_extensions_are_no_installation_by_the_way_and_unnamed_ones_stay(
             )
         assert same == () and "extensions differ" in other[0]
 
-    told(tmp_path, SUBNET, target, story)
+    told(tmp_path, SUBNET, target, scenario)
 
 
 def test_backups_are_not_asked_of_an_omni_that_has_nowhere_to_keep_them(
     tmp_path: Path, target: Target, plan: Plan
 ) -> None:
-    def story(here: Joined, at: Target) -> None:
-        asking = operation_for(with_settings(plan["omni/cluster"], backup_every=3600))
+    def scenario(here: Joined, at: Target) -> None:
+        operation = operation_for(with_settings(plan["omni/cluster"], backup_every=3600))
         with opened(at, "hybrid") as context:
-            (reason,) = asking.unmet(context)
+            (reason,) = operation.unmet(context)
             assert "cannot store them (s3: not initialized)" in reason
             store = here.omni.store.spec(types.BACKUP_STORE, types.BACKUP_STORE_ID)
             store.configuration_error = ""
             here.omni.store.put(types.BACKUP_STORE, types.BACKUP_STORE_ID, store)
-            assert asking.unmet(context) == ()
+            assert operation.unmet(context) == ()
 
-    told(tmp_path, SUBNET, target, story)
+    told(tmp_path, SUBNET, target, scenario)

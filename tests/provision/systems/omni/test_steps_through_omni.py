@@ -1,4 +1,4 @@
-"""Day two through an emulated Omni: it goes from machine to machine, and a run follows; machines leave a cluster."""
+"""Maintenance steps against an emulated Omni: upgrades, machine removal and CA rotation."""
 
 from __future__ import annotations
 
@@ -37,65 +37,65 @@ NEWER = {"talos": "v1.13.10", "kubernetes": "v1.36.4"}
 
 
 def through(here: Joined, target: Target, work: Callable[[Context], Any]) -> Any:
-    """Does something on the site's cluster, in a thread, as a run does."""
+    """Call `work` with an operation context for the site's cluster."""
     with opened(here.led_to(target), "reference") as context:
         return work(context)
 
 
 def adopt(context: Context) -> None:
-    """The site's cluster is created from a template, not by this state."""
+    """Record ownership of the site's cluster, which the test created directly from a template."""
     with context.connections.omni() as omni:
-        context.ownership.record(one.uid for one in template_resources(context, omni, {}))
+        context.ownership.record(item.uid for item in template_resources(context, omni, {}))
 
 
 def asked_and_followed(here: Joined, cluster: Topology, target: Target, software: Any) -> tuple[Step, Step]:
-    """The two steps by which Omni upgrades the site's machines."""
+    """Return the step that requests an upgrade and the step that waits for it."""
     newer = replace(cluster, versions=replace(cluster.versions, **{software: NEWER[software]}))
     plan = plan_upgrade(newer, replace(target, mode="omni"), software, looked=False)
-    machines = {one.name: one.hardware.address for one in (here.master, here.worker)}
-    asked, followed = (plan[f"omni/{software}-{part}"] for part in ("version", "upgraded"))
-    return asked, replace(followed, settings={**followed.settings, "machines": machines})
+    machines = {item.name: item.hardware.address for item in (here.master, here.worker)}
+    request_step, wait_step = (plan[f"omni/{software}-{part}"] for part in ("version", "upgraded"))
+    return request_step, replace(wait_step, settings={**wait_step.settings, "machines": machines})
 
 
 def test_omni_upgrades_machine_after_machine_and_waits_for_pods_that_may_not_leave(
     tmp_path: Path, target: Target, cluster: Topology
 ) -> None:
-    async def story() -> None:
-        async with joined(tmp_path, SUBNET) as here:
-            await here.bring_up()
-            asked, followed = asked_and_followed(here, cluster, target, "talos")
-            ask = operation_for(asked)
-            follow = operation_for(followed)
-            assert absent(await call(through, here, target, ask.probe)) == ["v1.13.9"]
-            assert await call(through, here, target, ask.unmet) == ()
-            masters = here.omni.store.spec(types.MACHINE_SET, "reference-control-planes")
-            masters.upgrade_strategy = 1
-            masters.upgrade_strategy_config.rolling.max_parallelism = 2
-            here.omni.store.put(types.MACHINE_SET, "reference-control-planes", masters)
-            (reason,) = await call(through, here, target, ask.unmet)
+    async def scenario() -> None:
+        async with joined(tmp_path, SUBNET) as site:
+            await site.bring_up()
+            request_step, wait_step = asked_and_followed(site, cluster, target, "talos")
+            request_operation = operation_for(request_step)
+            wait_operation = operation_for(wait_step)
+            assert absent(await call(through, site, target, request_operation.probe)) == ["v1.13.9"]
+            assert await call(through, site, target, request_operation.unmet) == ()
+            machine_set = site.omni.store.spec(types.MACHINE_SET, "reference-control-planes")
+            machine_set.upgrade_strategy = 1
+            machine_set.upgrade_strategy_config.rolling.max_parallelism = 2
+            site.omni.store.put(types.MACHINE_SET, "reference-control-planes", machine_set)
+            (reason,) = await call(through, site, target, request_operation.unmet)
             assert reason.startswith("Omni may upgrade 2 control-plane")
-            here.nodes.held.add("worker-1")
-            await call(through, here, target, ask.perform)
-            assert isinstance(await call(through, here, target, ask.probe), Found)
-            run = asyncio.create_task(call(through, here, target, follow.perform))
-            await until(lambda: here.nodes.asked.count(("drain", "worker-1")) > 1, "Omni tries again")
-            assert (here.master.talos_version, here.worker.talos_version) == ("v1.13.10", "v1.13.9")
-            told = await call(through, here, target, follow.probe)
+            site.nodes.held.add("worker-1")
+            await call(through, site, target, request_operation.perform)
+            assert isinstance(await call(through, site, target, request_operation.probe), Found)
+            run = asyncio.create_task(call(through, site, target, wait_operation.perform))
+            await until(lambda: site.nodes.asked.count(("drain", "worker-1")) > 1, "Omni tries again")
+            assert (site.master.talos_version, site.worker.talos_version) == ("v1.13.10", "v1.13.9")
+            probe = await call(through, site, target, wait_operation.probe)
             assert (
-                isinstance(told, Absent)
-                and 'worker-1: upgrade failed: failed to drain node "worker-1"' in told.reason
+                isinstance(probe, Absent)
+                and 'worker-1: upgrade failed: failed to drain node "worker-1"' in probe.reason
             )
-            here.nodes.held.clear()
+            site.nodes.held.clear()
             assert (await run)["machines"] == 2
-            assert here.worker.talos_version == "v1.13.10"
-            assert here.nodes.asked[:4] == [
+            assert site.worker.talos_version == "v1.13.10"
+            assert site.nodes.asked[:4] == [
                 ("cordon", "master-1"),
                 ("drain", "master-1"),
                 ("uncordon", "master-1"),
                 ("cordon", "worker-1"),
             ]
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_when_each_machine_was_away_is_in_the_result(target: Target, cluster: Topology) -> None:
@@ -106,7 +106,7 @@ def test_when_each_machine_was_away_is_in_the_result(target: Target, cluster: To
     running = 4
     rebooting = 7
 
-    def told(stage: int, version: str, phase: int) -> Any:
+    def make_context(stage: int, version: str, phase: int) -> Any:
         network = SimpleNamespace(addresses=["10.1.1.1/24"])
         machine = SimpleNamespace(talos_version=version, network=network)
         state = SimpleNamespace(stage=stage, ready=stage == running, last_config_error="")
@@ -122,12 +122,12 @@ def test_when_each_machine_was_away_is_in_the_result(target: Target, cluster: To
         )
 
     now = iter((10.0, 20.0, 30.0))
-    following = Following(step, clock=lambda: next(now))
-    assert following.look(told(running, "v1.13.9", 1)) == Absent(
+    tracker = Following(step, clock=lambda: next(now))
+    assert tracker.look(make_context(running, "v1.13.9", 1)) == Absent(
         "0 of 1 run v1.13.10; Omni: current machine: master-1"
     )
-    assert isinstance(following.look(told(rebooting, "v1.13.9", 1)), Absent)
-    done = following.look(told(running, "v1.13.10", 2))
+    assert isinstance(tracker.look(make_context(rebooting, "v1.13.9", 1)), Absent)
+    done = tracker.look(make_context(running, "v1.13.10", 2))
     assert done == Found({"machines": 1, "away": {"master-1": [20.0, 30.0]}})
 
 
@@ -135,54 +135,57 @@ def test_when_each_machine_was_away_is_in_the_result(target: Target, cluster: To
 def test_a_talos_that_does_not_boot_is_told_for_omni_would_try_it_for_ever(
     tmp_path: Path, target: Target, cluster: Topology, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def story() -> None:
-        async with joined(tmp_path, SUBNET + 1) as here:
-            await here.bring_up()
-            monkeypatch.setattr(here.master.disk, "boot", lambda: None)
-            # Long enough to be seen; Omni goes on until it was.
-            here.site.site.timings = replace(here.site.site.timings, boot_s=1.0)
-            asked, followed = asked_and_followed(here, cluster, target, "talos")
-            await call(through, here, target, operation_for(asked).perform)
+    async def scenario() -> None:
+        async with joined(tmp_path, SUBNET + 1) as site:
+            await site.bring_up()
+            monkeypatch.setattr(site.master.disk, "boot", lambda: None)
+            # Slow the boot so that polling observes it. Omni keeps retrying meanwhile.
+            site.site.site.timings = replace(site.site.site.timings, boot_s=1.0)
+            request_step, wait_step = asked_and_followed(site, cluster, target, "talos")
+            await call(through, site, target, operation_for(request_step).perform)
             with pytest.raises(
                 StepFailed, match=r"master-1 rolled back to Talos v1\.13\.9 2 times"
             ) as caught:
-                await call(through, here, target, operation_for(followed).perform)
-            assert caught.value.reaction == "needs-you" and here.worker.boots == 2, "nobody else was touched"
+                await call(through, site, target, operation_for(wait_step).perform)
+            assert caught.value.reaction == "needs-you" and site.worker.boots == 2, "nobody else was touched"
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_omni_upgrades_kubernetes_without_a_reboot_and_lets_a_worker_go_wiped(
     tmp_path: Path, target: Target, cluster: Topology
 ) -> None:
-    async def story() -> None:
-        async with joined(tmp_path, SUBNET + 2) as here:
-            await here.bring_up()
-            boots = here.master.boots, here.worker.boots
-            asked, followed = asked_and_followed(here, cluster, target, "kubernetes")
-            await call(through, here, target, operation_for(asked).perform)
-            await call(through, here, target, operation_for(followed).perform)
+    async def scenario() -> None:
+        async with joined(tmp_path, SUBNET + 2) as site:
+            await site.bring_up()
+            boots = site.master.boots, site.worker.boots
+            request_step, wait_step = asked_and_followed(site, cluster, target, "kubernetes")
+            await call(through, site, target, operation_for(request_step).perform)
+            await call(through, site, target, operation_for(wait_step).perform)
             images = [
-                here.master.config.at(f"cluster.{part}.image") for part in ("apiServer", "scheduler", "proxy")
+                site.master.config.at(f"cluster.{part}.image") for part in ("apiServer", "scheduler", "proxy")
             ]
             assert all(str(image).endswith(":v1.36.4") for image in images)
-            assert (here.master.boots, here.worker.boots) == boots
+            assert (site.master.boots, site.worker.boots) == boots
 
-            uuid = here.worker.hardware.uuid
-            address = here.worker.hardware.address
-            leaves = replace(
-                asked, operation="omni.member", intent="remove", settings={"address": address, "lost": False}
+            uuid = site.worker.hardware.uuid
+            address = site.worker.hardware.address
+            removal = replace(
+                request_step,
+                operation="omni.member",
+                intent="remove",
+                settings={"address": address, "lost": False},
             )
-            await call(through, here, target, adopt)
-            await call(through, here, target, operation_for(leaves).undo)
-            assert await call(through, here, target, operation_for(leaves).probe) == Absent()
-            await until(lambda: here.worker.stage == "maintenance", "it waits for another cluster")
-            patches = here.omni.store.list("default", types.CONFIG_PATCH.name)
-            left = [one.metadata.id for one in patches if uuid in one.metadata.labels.values()]
-            assert left == [f"400-cm-{uuid}-labels"], "meshlab did not generate this patch"
-            assert here.master.config is not None
+            await call(through, site, target, adopt)
+            await call(through, site, target, operation_for(removal).undo)
+            assert await call(through, site, target, operation_for(removal).probe) == Absent()
+            await until(lambda: site.worker.stage == "maintenance", "it waits for another cluster")
+            patches = site.omni.store.list("default", types.CONFIG_PATCH.name)
+            remaining = [item.metadata.id for item in patches if uuid in item.metadata.labels.values()]
+            assert remaining == [f"400-cm-{uuid}-labels"], "meshlab did not generate this patch"
+            assert site.master.config is not None
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_vault_pod_that_comes_back_sealed_is_unsealed_before_omni_is_done(
@@ -190,8 +193,8 @@ def test_a_vault_pod_that_comes_back_sealed_is_unsealed_before_omni_is_done(
 ) -> None:
     step = plan_upgrade(cluster, replace(target, mode="omni"), "talos", looked=False)["vault/kept-unsealed"]
     sealed = {"vault-1"}
-    offered = []
-    looks = iter((Absent("one"), Absent("two"), Found({"machines": 6})))
+    unsealed = []
+    probes = iter((Absent("one"), Absent("two"), Found({"machines": 6})))
 
     class Client:
         def __init__(self, pod: str) -> None:
@@ -211,99 +214,103 @@ def test_a_vault_pod_that_comes_back_sealed_is_unsealed_before_omni_is_done(
         def forget_keys(self) -> None: ...
 
         def unseal(self, keys: Any) -> bool:
-            offered.append(self.pod)
+            unsealed.append(self.pod)
             sealed.discard(self.pod)
             return True
 
-    def look(_: Following, context: Context) -> Any:
-        found = next(looks)
-        if found == Absent("two"):
+    def fake_poll(_: Following, context: Context) -> Any:
+        probe = next(probes)
+        if probe == Absent("two"):
             sealed.add("vault-2")
-        return found
+        return probe
 
-    monkeypatch.setattr(Following, "look", look)
+    monkeypatch.setattr(Following, "look", fake_poll)
     monkeypatch.setattr(meanwhile.keys, "shares", lambda _: [["a key"]])
     with opened(target, "reference") as context:
         monkeypatch.setattr(type(context.connections), "vault", lambda _, pod, *more: Client(pod))
         assert operation_for(step).perform(context) == {"unsealed": ["vault-1", "vault-2"]}
-    assert offered == ["vault-1", "vault-2"]
+    assert unsealed == ["vault-1", "vault-2"]
 
 
 def test_a_machine_that_came_without_the_clusters_extensions_is_installed_anew_before_it_is_up_to_date(
     tmp_path: Path,
 ) -> None:
-    async def story() -> None:
-        async with joined(tmp_path, SUBNET) as here:
-            extended = here.template.replace("talos:", "systemExtensions: [siderolabs/nvme-cli]\ntalos:", 1)
+    async def scenario() -> None:
+        async with joined(tmp_path, SUBNET) as site:
+            extended = site.template.replace("talos:", "systemExtensions: [siderolabs/nvme-cli]\ntalos:", 1)
             await call(
-                clusters.sync, here.client, await call(clusters.changes, here.client, extended), patiently
+                clusters.sync, site.client, await call(clusters.changes, site.client, extended), patiently
             )
 
-            def done() -> bool:
-                every = here.omni.store.specs(types.CLUSTER_MACHINE_STATUS).values()
-                return len(every) == 2 and all(one.ready and one.config_up_to_date for one in every)
+            def is_up_to_date() -> bool:
+                statuses = site.omni.store.specs(types.CLUSTER_MACHINE_STATUS).values()
+                return len(statuses) == 2 and all(item.ready and item.config_up_to_date for item in statuses)
 
-            await until(done, "both are up to date")
-            assert here.master.disk.schematic == here.worker.disk.schematic != ""
-            assert ("drain", "master-1") in here.nodes.asked and ("drain", "worker-1") not in here.nodes.asked
+            await until(is_up_to_date, "both are up to date")
+            assert site.master.disk.schematic == site.worker.disk.schematic != ""
+            assert ("drain", "master-1") in site.nodes.asked and ("drain", "worker-1") not in site.nodes.asked
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_machine_has_its_own_patch_before_it_is_in_a_cluster(tmp_path: Path) -> None:
-    async def story() -> None:
-        async with joined(tmp_path, SUBNET) as here:
+    async def scenario() -> None:
+        async with joined(tmp_path, SUBNET) as site:
 
-            async def give(**document: Any) -> None:
-                own = labelled.patch(
-                    "reference", here.worker.hardware.uuid, json.dumps({"apiVersion": "v1alpha1", **document})
+            async def apply_patch(**document: Any) -> None:
+                patch = labelled.patch(
+                    "reference", site.worker.hardware.uuid, json.dumps({"apiVersion": "v1alpha1", **document})
                 )
                 await call(
                     clusters.sync,
-                    here.client,
-                    [clusters.Change(own.kind, own.id, own, None)],
+                    site.client,
+                    [clusters.Change(patch.kind, patch.id, patch, None)],
                     patiently,
                 )
 
             any_disk = {"diskSelector": {"match": 'disk.transport == "nvme"'}}
             with pytest.raises(OmniError, match="before installation"):
-                await give(kind="UserVolumeConfig", name="data", provisioning=any_disk)
-            await give(kind="HostnameConfig", hostname="early")
-            await until(lambda: here.worker.hostname == "early", "it has its name")
-            assert here.worker.stage == "maintenance"
+                await apply_patch(kind="UserVolumeConfig", name="data", provisioning=any_disk)
+            await apply_patch(kind="HostnameConfig", hostname="early")
+            await until(lambda: site.worker.hostname == "early", "it has its name")
+            assert site.worker.stage == "maintenance"
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 @pytest.mark.parametrize(("of", "part"), [("talos", "machine"), ("kubernetes", "cluster")])
 def test_omni_is_asked_once_for_each_new_authority_and_followed_until_no_machine_knows_the_former(
     tmp_path: Path, target: Target, cluster: Topology, of: Any, part: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """These machines run no Kubernetes; what follows for pods is in `test_credentials_got_into_wrong_hands`."""
+    """These machines do not run Kubernetes. `test_ca_rotation` in tests/provision/e2e covers the pods."""
     monkeypatch.setattr(
         "meshlab.provision.maintenance.rotation.authority.told_to_pods", lambda *_: {"former"}
     )
 
-    async def story() -> None:
-        async with joined(tmp_path, SUBNET) as here:
-            await here.bring_up()
-            await call(through, here, target, adopt)
-            known = [here.master.config.trusted(part)]
+    async def scenario() -> None:
+        async with joined(tmp_path, SUBNET) as site:
+            await site.bring_up()
+            await call(through, site, target, adopt)
+            previous_cas = [site.master.config.trusted(part)]
             for request in ("1", "2"):
                 spec = replace(cluster, name="reference")
-                at = replace(here.led_to(target), mode="omni")
-                plan = await call(plan_rotation, spec, at, of)
-                ask, follow = (operation_for(plan[f"omni/{of}-{name}"]) for name in ("authority", "rotated"))
-                assert rotated(plan) == of and await call(through, here, target, ask.unmet) == ()
-                assert isinstance(await call(through, here, target, follow.probe), Absent)
-                for _ in range(2):  # as after an answer that was lost
-                    await call(through, here, target, ask.perform)
-                assert await call(through, here, target, follow.perform) == {"request": request}
-                (now,) = {one.config.trusted(part) for one in (here.master, here.worker)}
-                assert now not in known and now.count("BEGIN") == 1
-                known.append(now)
+                omni_target = replace(site.led_to(target), mode="omni")
+                plan = await call(plan_rotation, spec, omni_target, of)
+                request_operation, wait_operation = (
+                    operation_for(plan[f"omni/{of}-{name}"]) for name in ("authority", "rotated")
+                )
+                assert (
+                    rotated(plan) == of and await call(through, site, target, request_operation.unmet) == ()
+                )
+                assert isinstance(await call(through, site, target, wait_operation.probe), Absent)
+                for _ in range(2):  # simulates a retry after a lost response
+                    await call(through, site, target, request_operation.perform)
+                assert await call(through, site, target, wait_operation.perform) == {"request": request}
+                (current_ca,) = {item.config.trusted(part) for item in (site.master, site.worker)}
+                assert current_ca not in previous_cas and current_ca.count("BEGIN") == 1
+                previous_cas.append(current_ca)
                 await until(
-                    lambda: here.omni.store.spec(types.CLUSTER_STATUS, "reference").ready, "it is ready"
+                    lambda: site.omni.store.spec(types.CLUSTER_STATUS, "reference").ready, "it is ready"
                 )
 
-    asyncio.run(story())
+    asyncio.run(scenario())

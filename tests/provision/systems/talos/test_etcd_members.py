@@ -1,4 +1,4 @@
-"""Stale members, stuck learners and removed masters: on a real etcd, and what the plan makes of each."""
+"""Repairing etcd membership: stale members, stuck learners and removed control-plane nodes."""
 
 from __future__ import annotations
 
@@ -45,13 +45,16 @@ def listed(
     lives: bool = False,
     first: int = 1,
 ) -> None:
-    """Lets etcd list members: name, address, whether it is a learner."""
-    told = [
+    """Make etcd list these (name, address, is learner) entries.
+
+    `silent` names an unreachable node. With `lives`, unknown members respond to the Talos API.
+    """
+    fake_members = [
         SimpleNamespace(id=number, hostname=name, peer_urls=[f"https://{address}:2380"], is_learner=learner)
         for number, (name, address, learner) in enumerate(there, first)
     ]
-    monkeypatch.setattr(calls, "etcd_members", lambda *_: told)
-    monkeypatch.setattr(cluster_operations, "etcd_members", lambda *_: told)
+    monkeypatch.setattr(calls, "etcd_members", lambda *_: fake_members)
+    monkeypatch.setattr(cluster_operations, "etcd_members", lambda *_: fake_members)
     monkeypatch.setattr(Connections, "machines_down", lambda *_: [silent] if silent else [])
     monkeypatch.setattr(members, "insist_on_nothing_to_lose", lambda *_: None)
     monkeypatch.setattr(members, "answers", lambda *_, **__: lives)
@@ -81,12 +84,12 @@ def test_the_former_self_of_a_master_is_a_stranger_and_one_at_another_address_is
 
 
 def asked_of_talos(step: Step, how: str) -> list[tuple[str, tuple[object, ...]]]:
-    """Gives the calls that change something, of a step that is done or undone."""
+    """Run a step's `perform` or `undo`, and return its mutating Talos calls."""
     context = MagicMock()
     context.connections.talos.return_value.__exit__.return_value = False
     getattr(operation_for(step), how)(context)
     client = context.connections.talos.return_value.__enter__.return_value
-    return [(name, given) for name, given, _ in client.method_calls if name != "service_list"]
+    return [(name, arguments) for name, arguments, _ in client.method_calls if name != "service_list"]
 
 
 @pytest.mark.parametrize("meets_at", ["10.20.3.11", "10.77.0.3"])
@@ -105,7 +108,9 @@ def test_a_stranger_at_a_masters_address_leaves_and_the_master_stays(
 ) -> None:
     listed(monkeypatch, [("", "10.20.1.11", True), *MASTERS])
     (step,) = (
-        one for one in plan_members(cluster, target) if one.operation in ("talos.member", "talos.rejoin")
+        candidate
+        for candidate in plan_members(cluster, target)
+        if candidate.operation in ("talos.member", "talos.rejoin")
     )
     assert asked_of_talos(step, "undo") == [("etcd_remove_member", (1,))]
     listed(monkeypatch, [("master-9", "10.20.9.9", False), *MASTERS], first=7)
@@ -113,7 +118,7 @@ def test_a_stranger_at_a_masters_address_leaves_and_the_master_stays(
 
 
 @pytest.mark.parametrize(
-    ("there", "how", "why"),
+    ("entries", "options", "message"),
     [
         (MASTERS, {}, "all vote"),
         ([], {}, "--recover etcd"),
@@ -126,15 +131,15 @@ def test_a_stranger_at_a_masters_address_leaves_and_the_master_stays(
     ],
 )
 def test_where_it_would_not_help_the_plan_says_what_does(
-    there: list[tuple[str, str, bool]],
-    how: dict[str, object],
-    why: str,
+    entries: list[tuple[str, str, bool]],
+    options: dict[str, object],
+    message: str,
     cluster: Topology,
     target: Target,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    listed(monkeypatch, there, **how)  # type: ignore[arg-type]
-    with pytest.raises(CannotPlan, match=why):
+    listed(monkeypatch, entries, **options)  # type: ignore[arg-type]
+    with pytest.raises(CannotPlan, match=message):
         plan_members(cluster, target)
 
 
@@ -150,48 +155,49 @@ def test_omni_keeps_the_members_itself(
 def test_a_master_that_was_removed_votes_again_once_a_stuck_learner_is_out_of_its_way(
     tmp_path: Path, target: Target
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with talos_site.cluster(tmp_path / "site", shared_bundle(), SUBNET) as site:
-            masters = await site.control_planes(3)
+            nodes = await site.control_planes(3)
             await until(
-                lambda: (s := masters[0].services.get("etcd")) and s.state == "Preparing", "etcd waits"
+                lambda: (service := nodes[0].services.get("etcd")) and service.state == "Preparing",
+                "etcd waits",
             )
             await call(site.client(11).bootstrap)
-            for machine in masters:
+            for machine in nodes:
                 await machine.wait_for("running", PATIENCE_S)
-            named = {machine.name: machine.hardware.address for machine in masters}
-            *others, last = named.values()
+            addresses = {machine.name: machine.hardware.address for machine in nodes}
+            *others, last = addresses.values()
 
-            def of(name: str, address: str) -> Step:
+            def make_step(name: str, address: str) -> Step:
                 settings = {"address": address, "control_plane": others}
                 return Step(id="a", system="talos", title="This", why="", operation=name, settings=settings)
 
-            def taken_out(address: str) -> bool:
-                with suppress(StepFailed):  # etcd changes no member within five seconds of a peer's coming
-                    return not operation_for(of("talos.member", address)).undo(context)
+            def try_remove(address: str) -> bool:
+                with suppress(StepFailed):  # etcd rejects changes within five seconds of a peer connecting
+                    return not operation_for(make_step("talos.member", address)).undo(context)
                 return False
 
             with opened(target, "hybrid") as context:
                 context.strongbox.put(TALOSCONFIG, site.talosconfig.to_yaml())
-                await call(clock.until, lambda: taken_out(last), "it to be out", pause_s=0.2)
-                assert masters[0].etcd is not None
-                nobody = (
-                    await masters[0]
+                await call(clock.until, lambda: try_remove(last), "it to be out", pause_s=0.2)
+                assert nodes[0].etcd is not None
+                stuck_learner = (
+                    await nodes[0]
                     .etcd.client()
                     .member_add([f"https://{site.address(99)}:2380"], learner=True)
                 )
-                broken = await call(roll, context, named)
+                broken = await call(roll, context, addresses)
                 assert broken is not None and broken.voters == tuple(others)
-                its = f"{nobody.id:016x}"
-                assert broken.strangers == (Stranger(its, its, site.address(99), learner=True),)
-                rejoin = operation_for(of("talos.rejoin", last))
+                learner_id = f"{stuck_learner.id:016x}"
+                assert broken.strangers == (Stranger(learner_id, learner_id, site.address(99), learner=True),)
+                rejoin = operation_for(make_step("talos.rejoin", last))
                 assert await call(rejoin.probe, context) == Absent("not an etcd member")
 
-                await call(clock.until, lambda: taken_out(site.address(99)), "it to be out", pause_s=0.2)
+                await call(clock.until, lambda: try_remove(site.address(99)), "it to be out", pause_s=0.2)
                 await call(rejoin.perform, context)
 
                 assert isinstance(await call(rejoin.probe, context), Found)
-                whole = await call(roll, context, named)
-                assert whole is not None and (whole.voters, whole.strangers) == ((*others, last), ())
+                repaired = await call(roll, context, addresses)
+                assert repaired is not None and (repaired.voters, repaired.strangers) == ((*others, last), ())
 
-    asyncio.run(story())
+    asyncio.run(scenario())

@@ -1,4 +1,4 @@
-"""A real etcd at its quota writes again once its member is defragmented and its alarm disarmed."""
+"""Defragmentation plans, and recovery of a real etcd that has reached its quota."""
 
 from __future__ import annotations
 
@@ -37,16 +37,16 @@ def test_a_full_etcd_writes_again(tmp_path: Path, target: Target, cluster: Topol
     small = cluster.with_component(replace(etcd, quota=float(QUOTA)))
     configure = plan_bringup(small, target, looked=False)["talos/master-2-config"]
 
-    async def story(site: Cluster, context: Context, step: Step) -> None:
+    async def scenario(site: Cluster, context: Context, step: Step) -> None:
         address = step.settings["address"]
 
-        def operation(name: str) -> Any:
+        def make_operation(name: str) -> Any:
             settings = {"address": address}
             return operation_for(
                 Step(id="a", system="talos", title="This", why="", operation=name, settings=settings)
             )
 
-        def founded() -> bool:
+        def try_bootstrap() -> bool:
             try:
                 with context.connections.talos(address) as client:
                     client.bootstrap()
@@ -54,7 +54,7 @@ def test_a_full_etcd_writes_again(tmp_path: Path, target: Target, cluster: Topol
                 return False
             return True
 
-        await call(until, founded, "the machine to found etcd")
+        await call(until, try_bootstrap, "the machine to found etcd")
         etcd = site.site.machines["master-2"].etcd
         assert etcd is not None
         await etcd.voting.wait()
@@ -63,26 +63,26 @@ def test_a_full_etcd_writes_again(tmp_path: Path, target: Target, cluster: Topol
         with pytest.raises(EtcdError, match="database space exceeded"):
             for number in range(100):
                 revision = await client.put(b"/a", bytes([number]) * 2**19)
-        assert (await client.range(b"/a")).kvs  # reads go on
-        await client.compact(revision)  # which a full etcd does not refuse, and does when it has the time
+        assert (await client.range(b"/a")).kvs  # reads still work
+        await client.compact(revision)  # a full etcd accepts this, and compacts asynchronously
         async with asyncio.timeout(PATIENCE_S):
             while not (await call(room, context, address)).worth_it:
-                # Pages count as free only after a later write, and an alarm is all that a full etcd still takes.
+                # Pages are freed only by a later write, and alarms are the only writes that a full etcd accepts.
                 await client.arm(ANOTHER)
                 await client.disarm(ANOTHER)
 
         full = await call(room, context, address)
         assert full.full and full.worth_it and full.file > QUOTA / 2
-        assert isinstance(await call(operation("talos.defragment").probe, context), Absent)
-        await call(operation("talos.defragment").perform, context)
-        assert isinstance(await call(operation("talos.defragment").probe, context), Found)
+        assert isinstance(await call(make_operation("talos.defragment").probe, context), Absent)
+        await call(make_operation("talos.defragment").perform, context)
+        assert isinstance(await call(make_operation("talos.defragment").probe, context), Found)
         with pytest.raises(EtcdError, match="database space exceeded"):
             await client.put(b"/a", b"the alarm stays")
-        await call(operation("talos.disarm").perform, context)
+        await call(make_operation("talos.disarm").perform, context)
         await client.put(b"/a", b"it writes")
         assert (await call(room, context, address)).file < full.file / 4
 
-    told(tmp_path, target, configure, story)
+    told(tmp_path, target, configure, scenario)
 
 
 def plan_for(monkeypatch: pytest.MonkeyPatch, cluster: Topology, target: Target, *rooms: Room | None) -> Any:
@@ -103,7 +103,7 @@ def test_members_stand_still_one_after_the_other_and_none_while_it_leads(
     ]
     assert "2 GiB with 256 MiB in use" in plan["etcd/defragment-master-1"].why
     assert {verdict.ruling for verdict in Guard(cluster).verdicts(plan)} == {"untouched", "safe"}
-    assert {one.group for one in Guard(cluster, lambda: ["master-3"]).refusals(plan)} == {"etcd"}
+    assert {refusal.group for refusal in Guard(cluster, lambda: ["master-3"]).refusals(plan)} == {"etcd"}
     assert Asked.of(plan, cluster).command("a.yaml") == "meshlab apply a.yaml --defragment"
 
 
@@ -119,7 +119,7 @@ def test_an_alarm_that_has_outlived_its_cause_is_taken_back_and_nobody_stands_st
 
 
 @pytest.mark.parametrize(
-    ("rooms", "why"),
+    ("usages", "message"),
     [
         ((None, Room(100, 10), Room(100, 10)), "unreachable on master-1"),
         ((Room(100, 90), Room(100, 95), Room(100, 90)), "^nothing to defragment"),
@@ -130,8 +130,8 @@ def test_where_it_would_not_help_the_plan_says_what_does(
     monkeypatch: pytest.MonkeyPatch,
     cluster: Topology,
     target: Target,
-    rooms: tuple[Room | None, ...],
-    why: str,
+    usages: tuple[Room | None, ...],
+    message: str,
 ) -> None:
-    with pytest.raises(CannotPlan, match=why):
-        plan_for(monkeypatch, cluster, target, *rooms)
+    with pytest.raises(CannotPlan, match=message):
+        plan_for(monkeypatch, cluster, target, *usages)

@@ -1,4 +1,4 @@
-"""The Talos steps on emulated machines: silence, a changed configuration, a reboot that is not done twice."""
+"""Talos steps against emulated machines: reachability, credentials, config drift and idempotent reboots."""
 
 from __future__ import annotations
 
@@ -43,20 +43,20 @@ def configure(cluster: Topology, target: Target) -> Step:
 def test_a_machine_without_power_is_unreachable_and_not_absent(
     tmp_path: Path, target: Target, configure: Step
 ) -> None:
-    async def story(site: Cluster, context: Context, step: Step) -> None:
+    async def scenario(site: Cluster, context: Context, step: Step) -> None:
         await looked(step, context, Found)
         await site.site.machines["master-2"].power_off()
         probe = await call(operation_for(step).probe, context)
         assert probe == Unreachable(f"no response from {site.address(21)}")
         assert not isinstance(probe, Absent)
 
-    told(tmp_path, target, configure, story)
+    told(tmp_path, target, configure, scenario)
 
 
 def test_another_version_in_the_spec_upgrades_nobody_by_the_way(
     tmp_path: Path, target: Target, configure: Step
 ) -> None:
-    async def story(site: Cluster, context: Context, step: Step) -> None:
+    async def scenario(site: Cluster, context: Context, step: Step) -> None:
         await call(operation_for(step).perform, context)
         assert await call(operation_for(step).unmet, context) == ()
         newer = {**step.settings["cluster"], "kubernetes_version": "v1.36.9"}
@@ -65,13 +65,13 @@ def test_another_version_in_the_spec_upgrades_nobody_by_the_way(
         assert values(reason)[:2] == ["v1.36.3", "v1.36.9"]
         assert "--upgrade kubernetes" in reason
 
-    told(tmp_path, target, configure, story)
+    told(tmp_path, target, configure, scenario)
 
 
 def test_a_machine_that_does_not_take_our_credentials_is_not_called_silent(
     tmp_path: Path, target: Target, configure: Step
 ) -> None:
-    async def story(site: Cluster, context: Context, step: Step) -> None:
+    async def scenario(site: Cluster, context: Context, step: Step) -> None:
         await looked(step, context, Found)
         expired = Talosconfig.issue(shared_bundle(), "test", lifetime=timedelta(microseconds=1))
         context.strongbox.put(TALOSCONFIG, expired.to_yaml(), replace=True)
@@ -82,7 +82,7 @@ def test_a_machine_that_does_not_take_our_credentials_is_not_called_silent(
                 await call(operation_for(step).perform, later)
             assert caught.value.reaction == "needs-you"
 
-    told(tmp_path, target, configure, story)
+    told(tmp_path, target, configure, scenario)
 
 
 def of_talos(cluster: Topology, version: str) -> Topology:
@@ -103,48 +103,48 @@ def test_a_machine_of_talos_1_12_is_awaited_and_takes_its_configuration(
 ) -> None:
     plan = plan_bringup(of_talos(cluster, "v1.12.11"), target, looked=False)
 
-    async def story() -> None:
+    async def scenario() -> None:
         async with talos_site.cluster(tmp_path / "site", shared_bundle(), SUBNET + 2) as site:
             machine = site.machine("master-2", 21, installed=True, platform="aws", talos="v1.12.11")
             await machine.power_on()
-            waits, config = (
+            wait_step, config = (
                 moved(plan[f"talos/master-2-{name}"], site.address(21)) for name in ("waits", "config")
             )
             with opened(target, "hybrid") as context:
                 context.strongbox.put(TALOS_SECRETS, shared_bundle().to_yaml())
                 context.strongbox.put(TALOSCONFIG, site.talosconfig.to_yaml())
-                found = await looked(waits, context, Found)
-                assert found == Found({"version": "v1.12.11", "configured": False})
+                result = await looked(wait_step, context, Found)
+                assert result == Found({"version": "v1.12.11", "configured": False})
                 await call(operation_for(config).perform, context)
                 assert await looked(config, context, Found) == Found({"configured": True})
             assert machine.config is not None and not machine.config.documents_of("KubeSpanConfig")
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_the_keys_go_only_to_the_machine_whose_fingerprint_was_named(
     tmp_path: Path, target: Target, configure: Step
 ) -> None:
-    async def configured(site: Cluster, fingerprint: str) -> None:
-        named = replace(target, fingerprints={site.address(21): fingerprint})
-        with opened(named, "hybrid") as context:
+    async def apply_config(site: Cluster, fingerprint: str) -> None:
+        pinned = replace(target, fingerprints={site.address(21): fingerprint})
+        with opened(pinned, "hybrid") as context:
             if not context.strongbox.get(TALOSCONFIG):
                 context.strongbox.put(TALOS_SECRETS, shared_bundle().to_yaml())
                 context.strongbox.put(TALOSCONFIG, site.talosconfig.to_yaml())
             await call(operation_for(moved(configure, site.address(21))).perform, context)
 
-    async def story() -> None:
+    async def scenario() -> None:
         async with talos_site.cluster(tmp_path / "site", shared_bundle(), SUBNET + 3) as site:
             machine = site.machine("master-2", 21, installed=True, platform="aws")
             await machine.power_on()
             await machine.wait_for("maintenance", PATIENCE_S)
             with pytest.raises(StepFailed, match=r"not the expected machine: .* fingerprint"):
-                await configured(site, "A" * 43 + "=")
+                await apply_config(site, "A" * 43 + "=")
             assert machine.config is None
-            await configured(site, on_console("".join(machine.kernel.lines)))
+            await apply_config(site, on_console("".join(machine.kernel.lines)))
             assert machine.config is not None
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_talos_that_nobody_here_can_configure_is_refused_by_the_plan(
@@ -159,12 +159,12 @@ def test_a_talos_that_nobody_here_can_configure_is_refused_by_the_plan(
 def test_two_etcd_clusters_need_a_person(tmp_path: Path, cluster: Topology, target: Target) -> None:
     bootstrap = plan_bringup(cluster, target, looked=False)["talos/bootstrap"]
 
-    async def story() -> None:
+    async def scenario() -> None:
         async with talos_site.cluster(tmp_path / "site", shared_bundle(), SUBNET + 1) as site:
             await site.two_clusters()
-            masters = [site.address(11), site.address(12)]
+            addresses = [site.address(11), site.address(12)]
             step = Step.from_dict(
-                bootstrap.to_dict() | {"settings": {"node": masters[0], "control_plane": masters}}
+                bootstrap.to_dict() | {"settings": {"node": addresses[0], "control_plane": addresses}}
             )
             with opened(target, "hybrid") as context:
                 context.strongbox.put(TALOSCONFIG, site.talosconfig.to_yaml())
@@ -172,26 +172,26 @@ def test_two_etcd_clusters_need_a_person(tmp_path: Path, cluster: Topology, targ
                     await call(operation_for(step).probe, context)
                 assert caught.value.reaction == "needs-you"
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_changed_configuration_differs_until_it_is_applied_again(
     tmp_path: Path, target: Target, configure: Step
 ) -> None:
-    async def story(site: Cluster, context: Context, step: Step) -> None:
+    async def scenario(site: Cluster, context: Context, step: Step) -> None:
         assert (await looked(step, context, Found)).differs == ()
         client = site.client(21)
         documents = yaml_text.load_all((await call(client.machine_configuration)).reveal())
         documents[0]["machine"]["sysctls"] = {"vm.swappiness": "1"}
         documents[0]["cluster"]["etcd"]["extraArgs"] = {"heartbeat-interval": "200"}
         await call(client.apply_configuration, Secret(yaml_text.dump_all(documents), name="changed"))
-        probe = await looked(step, context, Found, lambda found: found.differs)
+        probe = await looked(step, context, Found, lambda result: result.differs)
         assert (probe.differs[-1].place, probe.differs[-1].wanted) == ("machine.sysctls", None)
         done = await call(operation_for(step).perform, context)
         assert "--reboot" in done["said"]
         assert (await looked(step, context, Found)).differs == ()
 
-    told(tmp_path, target, configure, story)
+    told(tmp_path, target, configure, scenario)
 
 
 def test_a_reboot_whose_end_nobody_recorded_is_found_by_the_boot_id(
@@ -199,21 +199,23 @@ def test_a_reboot_whose_end_nobody_recorded_is_found_by_the_boot_id(
 ) -> None:
     reboot = plan_reboot(cluster, target, ["master-2"])["talos/reboot-master-2"]
 
-    async def story(site: Cluster, context: Context, step: Step) -> None:
+    async def scenario(site: Cluster, context: Context, step: Step) -> None:
         await looked(step, context, Found)
-        again = moved(replace(reboot, needs=()), site.address(21))
-        plan = plan_of(again, purpose="maintenance")
+        reboot_step = moved(replace(reboot, needs=()), site.address(21))
+        plan = plan_of(reboot_step, purpose="maintenance")
         journal = context.journal
         assert journal is not None
         journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
-        heard = context.within(say=lambda text: journal.add(plan.run, again.id, Kind.PROGRESS, text) and None)
-        assert isinstance(await call(operation_for(again).probe, context), Absent)
-        result = await call(operation_for(again).perform, heard)
+        journaling = context.within(
+            say=lambda text: journal.add(plan.run, reboot_step.id, Kind.PROGRESS, text) and None
+        )
+        assert isinstance(await call(operation_for(reboot_step).probe, context), Absent)
+        result = await call(operation_for(reboot_step).perform, journaling)
         assert site.site.machines["master-2"].boots == 2
-        probe = await call(operation_for(again).probe, context)
+        probe = await call(operation_for(reboot_step).probe, context)
         assert probe == Found({"boot_id": result["boot_id"]})
 
-    told(tmp_path, target, configure, story)
+    told(tmp_path, target, configure, scenario)
 
 
 def test_our_own_credentials_are_renewed_before_they_end(cluster: Topology, target: Target) -> None:
@@ -222,9 +224,9 @@ def test_our_own_credentials_are_renewed_before_they_end(cluster: Topology, targ
         context.strongbox.put(TALOS_SECRETS, shared_bundle().to_yaml())
         old = Talosconfig.issue(shared_bundle(), "hybrid", lifetime=timedelta(days=20))
         context.strongbox.put(TALOSCONFIG, old.to_yaml())
-        found = renewal.probe(context)
-        assert isinstance(found, Found) and found.reason.startswith("certificate expires on 2")
-        assert found.differs[0].lines()[1] == "+ certificate: renewed"
+        result = renewal.probe(context)
+        assert isinstance(result, Found) and result.reason.startswith("certificate expires on 2")
+        assert result.differs[0].lines()[1] == "+ certificate: renewed"
         renewal.perform(context)
         assert renewal.probe(context) == Found({"kept": TALOSCONFIG})
 

@@ -1,4 +1,4 @@
-"""Installation, volumes and live reconfiguration: a plan's machine config on a machine that behaves as Talos does."""
+"""Installation, volumes and live reconfiguration of an emulated Talos machine with a planned config."""
 
 from __future__ import annotations
 
@@ -43,22 +43,22 @@ BOOT_DISK = Disk("sda", 480e9, "ssd", system=True)
 
 @pytest.fixture
 def site(tmp_path: Path, loop: Loop) -> Iterator[talos_site.Cluster]:
-    made = talos_site.Cluster(tmp_path / "site", talos_site.shared_bundle(), 94)
-    yield made
-    loop.run(made.close())
+    emulated_site = talos_site.Cluster(tmp_path / "site", talos_site.shared_bundle(), 94)
+    yield emulated_site
+    loop.run(emulated_site.close())
 
 
 @pytest.fixture
 def context(site: talos_site.Cluster, target: Target) -> Iterator[Context]:
-    with opened(target, "hybrid") as made:
-        made.strongbox.put(TALOS_SECRETS, site.bundle.to_yaml())
-        made.strongbox.put(TALOSCONFIG, site.talosconfig.to_yaml())
-        yield made
+    with opened(target, "hybrid") as run_context:
+        run_context.strongbox.put(TALOS_SECRETS, site.bundle.to_yaml())
+        run_context.strongbox.put(TALOSCONFIG, site.talosconfig.to_yaml())
+        yield run_context
 
 
 @pytest.fixture
 def configured(site: talos_site.Cluster, context: Context) -> Callable[..., Any]:
-    """Return an installed machine with a plan's config. It is not powered on."""
+    """A function that returns an installed, powered-off machine with a plan's config."""
 
     def make(plan: Plan, name: str, **hardware: Any) -> Any:
         config = wanted_config(context, plan[f"talos/{name}-config"].settings)
@@ -84,8 +84,8 @@ def test_vault_volumes_fit_beside_ephemeral(
 ) -> None:
     plan = planned(cluster, target, "master-1", disks=(Disk("xvda", gib * GIB, "gp3", True),) if gib else ())
     disk = DiskSpec("nvme0n1", (gib or 50) * GIB)
-    found = mounted(configured(plan, "master-1", platform="aws", disks=(disk,)))
-    assert set(found) == {"EPHEMERAL", "u-vault", "u-vault-audit", "u-vault-snapshots"}
+    mounts = mounted(configured(plan, "master-1", platform="aws", disks=(disk,)))
+    assert set(mounts) == {"EPHEMERAL", "u-vault", "u-vault-audit", "u-vault-snapshots"}
 
 
 def test_an_instance_too_small_for_its_volumes_is_refused(cluster: Topology, target: Target) -> None:
@@ -106,8 +106,8 @@ def test_the_data_disk_is_selected_by_its_medium(
 def test_two_workloads_share_one_data_disk(cluster: Topology, target: Target, configured: Any) -> None:
     shared = cluster.with_component(replace(cluster.workload("tron"), machines=("worker-2",)))
     disks = DiskSpec("sda", TB, "sata"), DiskSpec("nvme0n1", 7 * TB)
-    found = mounted(configured(planned(shared, target, "worker-2"), "worker-2", disks=disks))
-    assert found.get("u-ethereum") == found.get("u-tron") == "nvme0n1"
+    mounts = mounted(configured(planned(shared, target, "worker-2"), "worker-2", disks=disks))
+    assert mounts.get("u-ethereum") == mounts.get("u-tron") == "nvme0n1"
 
 
 def test_the_wait_for_a_volume_quotes_talos(
@@ -129,9 +129,9 @@ def test_a_larger_ephemeral_limit_does_not_displace_user_volumes(cluster, contex
     loop.run(machine.power_on())
     until(lambda: machine.services.get("etcd"), "the boot")
     before = volumes(machine)
-    assert "u-vault" in [one.id for one in before if one.mounted_at]
+    assert "u-vault" in [item.id for item in before if item.mounted_at]
     documents = list(yaml.safe_load_all(machine.config_text.reveal_text()))
-    (ephemeral,) = [one for one in documents if one.get("name") == "EPHEMERAL"]
+    (ephemeral,) = [item for item in documents if item.get("name") == "EPHEMERAL"]
     ephemeral["provisioning"]["maxSize"] = "400GiB"
 
     async def apply():
@@ -146,7 +146,7 @@ def test_the_plan_names_the_volumes_that_stay_unencrypted(cluster: Topology, tar
 
     encrypted = cluster.with_component(replace(cluster.orchestrator, disk_encryption=True))
     before, after = (
-        passed_over(plan_bringup(one, target, "omni", looked=False), one) for one in (cluster, encrypted)
+        passed_over(plan_bringup(item, target, "omni", looked=False), item) for item in (cluster, encrypted)
     )
     assert any("solana" in line and "vault-audit" in line for line in set(after) - set(before))
 
@@ -167,7 +167,7 @@ def test_a_machine_is_not_configured_until_talos_is_installed(
     step = moved(planned(cluster, context.target, "master-1")["talos/master-1-config"], site.address(21))
     site.insecure(21).apply_configuration(wanted_config(context, step.settings))
     until(lambda: not machine.api.in_maintenance, "the cluster's certificate")
-    probe = loop.run(looked(step, context, object, lambda found: isinstance(found, Absent | Found)))
+    probe = loop.run(looked(step, context, object, lambda result: isinstance(result, Absent | Found)))
     assert isinstance(probe, Absent) and not (machine.disk.state / "config.yaml").exists()
     elsewhere = {**step.settings, "node": step.settings["node"] | {"install_disk": "/dev/sdb"}}
     with pytest.raises(StepFailed) as refused:
@@ -190,7 +190,7 @@ def test_the_guard_admits_only_a_change_that_keeps_the_node_up(
     until(lambda: machine.services.get("etcd"), "the boot")
     step = moved(plan["talos/master-1-config"], machine.hardware.address)
     step = replace(step, settings={**step.settings, "node": step.settings["node"] | change})
-    actions = {one.id: Action.UNCHANGED for one in plan} | {step.id: Action.CHANGE}
+    actions = {item.id: Action.UNCHANGED for item in plan} | {step.id: Action.CHANGE}
     plan = replace(plan, actions=actions, edits={step.id: operation_for(step).probe(context).differs})
     guard = Guard(cluster, lambda: ["master-2"])
     assert bool(guard.refusals(plan)) != allowed
@@ -227,7 +227,7 @@ def test_resources_have_the_namespaces_and_columns_of_talos() -> None:
 
 
 def test_the_emulator_responds_as_talos_1_13_9_was_seen_to(site: talos_site.Cluster, loop: Loop) -> None:
-    def code(call: Callable[[], object]) -> str:
+    def get_error_code(call: Callable[[], object]) -> str:
         with pytest.raises(TalosError) as caught:
             call()
         return caught.value.code
@@ -237,7 +237,7 @@ def test_the_emulator_responds_as_talos_1_13_9_was_seen_to(site: talos_site.Clus
     loop.run(machine.power_on())
     loop.run(machine.wait_for("maintenance", PATIENCE_S))
     assert client.get(types.MACHINE_STATUS, "machine").spec.status.ready
-    assert code(client.pod_containers) == "UNAVAILABLE"
+    assert get_error_code(client.pod_containers) == "UNAVAILABLE"
     assert [(disk.device_name, disk.name) for disk in client.disks()] == [
         ("/dev/loop0", ""),
         ("/dev/nvme0n1", ""),
@@ -246,10 +246,10 @@ def test_the_emulator_responds_as_talos_1_13_9_was_seen_to(site: talos_site.Clus
     client.apply_configuration(site.config("master-1"))
     until(lambda: machine.services.get("etcd"), "the boot")
     client = site.client(21)
-    labels = {one.id: one.data["partition_label"] for one in client.list(types.DISCOVERED_VOLUME)}
+    labels = {item.id: item.data["partition_label"] for item in client.list(types.DISCOVERED_VOLUME)}
     assert (labels["loop0"], labels["nvme0n1"], labels["nvme0n1p4"]) == ("", "", "EPHEMERAL")
     assert client.clock().server == "ntp.example.org"
     assert client.get(types.TIME_SERVER_STATUS, "timeservers").spec.ntp_servers == ["ntp.example.org"]
     assert client.logs("kernel") and client.logs("controller-runtime")
-    assert code(lambda: client.logs("absent")) == "UNKNOWN"
-    assert code(lambda: client.reset(wipe=["ABSENT"])) == "UNKNOWN" and machine.busy is None
+    assert get_error_code(lambda: client.logs("absent")) == "UNKNOWN"
+    assert get_error_code(lambda: client.reset(wipe=["ABSENT"])) == "UNKNOWN" and machine.busy is None

@@ -1,1 +1,5 @@
-"""The plans that bring back what lost its quorum or its data for good."""
+"""Disaster recovery plans for permanent loss of quorum or data.
+
+`etcd` bootstraps etcd from a snapshot, `vault` resets Vault's Raft membership, and `vault_restore` restores a
+snapshot.
+"""

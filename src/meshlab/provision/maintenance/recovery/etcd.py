@@ -1,4 +1,4 @@
-"""The plan that brings etcd back after its quorum is gone for good: from the last copy, where there is no other way."""
+"""Plan the last-resort recovery of etcd from a snapshot, after quorum is permanently lost."""
 
 from __future__ import annotations
 
@@ -31,18 +31,18 @@ FOUND = Takes(40.0, 0.4, 3.0)
 
 @dataclass(frozen=True)
 class Master:
-    """What one master says of its etcd.
+    """The state of etcd on one control-plane node.
 
     Parameters
     ----------
-    answers
-        Whether the Talos API of the machine answers.
-    holds
-        Whether there is data in its etcd.
-    applied
-        The last entry of the log that its data has; 0 where nobody can tell.
-    serves
-        Whether its etcd answers a question that takes a quorum.
+    reachable
+        Whether the node's Talos API responds.
+    has_data
+        Whether its etcd has data.
+    applied_index
+        The index of the last applied Raft entry; 0 if unknown.
+    has_quorum
+        Whether its etcd serves a request that requires quorum.
     """
 
     machine: Machine
@@ -55,68 +55,73 @@ class Master:
 def plan_recovery(
     topology: Topology, target: Target, lost: Collection[str] = (), snapshot: Path | None = None
 ) -> Plan:
-    """Gives the plan that founds etcd anew, with all keys of the newest copy that is left.
-
-    Where such a recovery was begun and is not finished, its plan is given again.
+    """Plan bootstrapping etcd from the newest surviving data, or return the unfinished plan for this.
 
     Parameters
     ----------
     lost
-        The masters whose data is gone for good. Every master that does not answer must be named: one that can be
-        started may have what the others lack.
+        The control-plane nodes whose data is permanently lost. Every unreachable node must be listed, because
+        one that
+        can be restarted may have newer data than the others.
     snapshot
-        A snapshot to found it from, in place of what the masters still hold: a file, or the name of a copy that
-        `--snapshot etcd` made.
+        A file, or the name of a snapshot from `--snapshot etcd`, to use instead of the surviving data.
 
     Raises
     ------
     CannotPlan
-        There is another way, or no copy; says what to do.
+        A less destructive fix exists, or there is no data to restore.
     InputError
-        The file is no snapshot of etcd, or a name no master's.
+        The file is not an etcd snapshot, or a name in `lost` is not a control-plane node.
     """
 
-    def same(plan: Plan) -> bool:
+    def matches_request(plan: Plan) -> bool:
         return recovered(plan, topology) is not None
 
-    write = partial(_write, lost, snapshot)
-    return planned(topology, target, f"Recover etcd in {topology.name}", write, purpose="recovery", same=same)
+    add_steps = partial(_write, lost, snapshot)
+    return planned(
+        topology,
+        target,
+        f"Recover etcd in {topology.name}",
+        add_steps,
+        purpose="recovery",
+        same=matches_request,
+    )
 
 
 def _write(lost: Collection[str], snapshot: Path | None, draft: Draft, situation: Situation) -> None:
     topology = draft.topology
-    masters = {machine.name: machine for machine in topology.control_plane}
+    nodes = {machine.name: machine for machine in topology.control_plane}
     for name in lost:
-        if name not in masters:
+        if name not in nodes:
             raise InputError.single(
-                "--lost", f"{name} is not a control-plane node", f"use one of {', '.join(masters)}"
+                "--lost", f"{name} is not a control-plane node", f"use one of {', '.join(nodes)}"
             )
     if draft.mode == "omni":
         raise CannotPlan(
             "only Omni can reset this cluster's nodes and bootstrap etcd. If Omni backups are enabled, recreate the"
             " cluster from one (`bootstrapSpec` in the cluster template)"
         )
-    left = _left(_asked(situation.context, topology), lost)
-    copy = _described(snapshot, copies(situation.context))
-    source = _source(left, snapshot)
-    _steps(draft, [master.machine for master in left], source, copy)
+    survivors = _left(_asked(situation.context, topology), lost)
+    snapshot_settings = _described(snapshot, copies(situation.context))
+    source = _source(survivors, snapshot)
+    _steps(draft, [node.machine for node in survivors], source, snapshot_settings)
 
 
 def recovered(plan: Plan, topology: Topology) -> tuple[tuple[str, ...], Path | None] | None:
-    """Gives the masters that a recovery of etcd leaves out, and the file it is made from; None for other plans."""
+    """Return the lost nodes and the snapshot of an etcd recovery plan; None for other plans."""
     settings = next((step.settings for step in plan if step.operation == "talos.recover-etcd"), None)
     if settings is None:
         return None
-    left = set(settings["control_plane"])
-    lost = tuple(machine.name for machine in topology.control_plane if machine.address not in left)
-    named = settings.get("file") or settings.get("copy")
-    return lost, Path(named) if named else None
+    survivors = set(settings["control_plane"])
+    lost = tuple(machine.name for machine in topology.control_plane if machine.address not in survivors)
+    snapshot = settings.get("file") or settings.get("copy")
+    return lost, Path(snapshot) if snapshot else None
 
 
 def _asked(context: Context, topology: Topology) -> list[Master]:
-    masters = topology.control_plane
-    told = of_each(partial(_ask, context), masters)
-    return [said or Master(machine) for machine, said in zip(masters, told, strict=True)]
+    nodes = topology.control_plane
+    replies = of_each(partial(_ask, context), nodes)
+    return [reply or Master(machine) for machine, reply in zip(nodes, replies, strict=True)]
 
 
 def _ask(context: Context, machine: Machine) -> Master:
@@ -141,40 +146,42 @@ def _ask(context: Context, machine: Machine) -> Master:
 
 
 def _left(masters: Sequence[Master], lost: Collection[str]) -> list[Master]:
-    """Gives the masters that are left, once it is sure that etcd cannot come back by itself."""
-    serving = [master.machine.name for master in masters if master.serves]
+    """Return the surviving nodes. Raise `CannotPlan` if etcd could still regain quorum without a restore."""
+    serving = [node.machine.name for node in masters if node.serves]
     if serving:
         raise CannotPlan(
             f"etcd on {', '.join(serving)} has quorum; no recovery is needed. `meshlab apply` replaces a lost node"
         )
-    there = [master.machine.name for master in masters if master.answers and master.machine.name in lost]
-    if there:
-        raise CannotPlan(f"{', '.join(there)}: still reachable, so not lost; remove --lost {there[0]}")
-    silent = [
-        master.machine.name for master in masters if not master.answers and master.machine.name not in lost
-    ]
-    if silent:
-        quorum = len(masters) // 2 + 1
-        holders = sum(master.holds for master in masters)
+    reachable = [node.machine.name for node in masters if node.answers and node.machine.name in lost]
+    if reachable:
         raise CannotPlan(
-            f"{', '.join(silent)}: unreachable. Try restarting first: etcd recovers without data loss once {quorum}"
-            f" of {len(masters)} members run with their data (now {holders}). Only if the disks are permanently lost,"
-            f" pass {' '.join(f'--lost {name}' for name in silent)}"
+            f"{', '.join(reachable)}: still reachable, so not lost; remove --lost {reachable[0]}"
         )
-    left = [master for master in masters if master.machine.name not in lost]
-    if not left:
-        raise CannotPlan("no control-plane node is left: create new ones with `meshlab apply`")
-    if sum(master.holds for master in left) > len(masters) // 2:
+    unreachable = [
+        node.machine.name for node in masters if not node.answers and node.machine.name not in lost
+    ]
+    if unreachable:
+        quorum = len(masters) // 2 + 1
+        with_data = sum(node.holds for node in masters)
         raise CannotPlan(
-            f"{sum(master.holds for master in left)} of {len(masters)} etcd members are running with their data, so"
+            f"{', '.join(unreachable)}: unreachable. Try restarting first: etcd recovers without data loss once"
+            f" {quorum} of {len(masters)} members run with their data (now {with_data}). Only if the disks are"
+            f" permanently lost, pass {' '.join(f'--lost {name}' for name in unreachable)}"
+        )
+    survivors = [node for node in masters if node.machine.name not in lost]
+    if not survivors:
+        raise CannotPlan("no control-plane node is left: create new ones with `meshlab apply`")
+    if sum(node.holds for node in survivors) > len(masters) // 2:
+        raise CannotPlan(
+            f"{sum(node.holds for node in survivors)} of {len(masters)} etcd members are running with their data, so"
             " quorum should return in seconds; if not, check their connectivity (`meshlab status`)"
         )
-    return left
+    return survivors
 
 
 def _source(left: Sequence[Master], snapshot: Path | None) -> Machine:
-    """Gives the master that founds etcd: the one whose data is the newest, where a snapshot does not make all equal."""
-    newest = max(left, key=lambda master: (master.holds, master.applied))
+    """Return the node with the newest data. It may have none only if a snapshot was specified."""
+    newest = max(left, key=lambda node: (node.holds, node.applied))
     if snapshot is None and not newest.holds:
         raise CannotPlan(
             "no remaining node has etcd data: pass --snapshot FILE (from `talosctl etcd snapshot`), or run `meshlab"
@@ -184,33 +191,34 @@ def _source(left: Sequence[Master], snapshot: Path | None) -> Machine:
 
 
 def _described(snapshot: Path | None, kept: Copies) -> dict[str, str]:
-    """Gives the settings that name a copy; a file is bound to what is in it now."""
+    """Validate a snapshot, and return the step settings that identify it. A file is pinned by its SHA-256."""
     if snapshot is None:
         return {"saved_by": "etcd/save"}
-    ours = str(snapshot) in kept.names()
-    if not ours and not snapshot.exists():
-        known = [name for name in kept.names() if name.startswith("etcd-")]
-        hint = f"saved snapshots: {', '.join(known)}" if known else "take one with `--snapshot etcd`"
+    is_stored = str(snapshot) in kept.names()
+    if not is_stored and not snapshot.exists():
+        available = [name for name in kept.names() if name.startswith("etcd-")]
+        hint = f"saved snapshots: {', '.join(available)}" if available else "take one with `--snapshot etcd`"
         raise InputError.single("--snapshot", f"no saved snapshot or file named {snapshot}", hint)
     try:
-        found = Examined(map(bytes, kept.read(str(snapshot))) if ours else pieces_of(snapshot))
+        contents = Examined(map(bytes, kept.read(str(snapshot))) if is_stored else pieces_of(snapshot))
         digest = hashlib.sha256()
-        for piece in found:
-            digest.update(piece)
-        kind = found.kind
+        for chunk in contents:
+            digest.update(chunk)
+        kind = contents.kind
     except OSError as error:
         raise InputError.single(snapshot, f"cannot read: {error.strerror}", "pass an etcd snapshot") from None
     except NotEtcd as error:
         raise InputError.single(snapshot, str(error), "pass an etcd snapshot") from None
-    if ours:
+    if is_stored:
         return {"copy": str(snapshot), "kind": kind}
     return {"file": str(snapshot.resolve()), "kind": kind, "sha256": digest.hexdigest()}
 
 
 def _steps(draft: Draft, left: Sequence[Machine], source: Machine, copy: dict[str, str]) -> None:
     addresses = [machine.address for machine in left]
-    saved = (
-        draft.add(
+    saved = ""
+    if "saved_by" in copy:
+        saved = draft.add(
             "etcd/save",
             "talos.save-etcd",
             f"Back up etcd data from {source.name}",
@@ -220,10 +228,7 @@ def _steps(draft: Draft, left: Sequence[Machine], source: Machine, copy: dict[st
             system="talos",
             settings={"address": source.address},
         )
-        if "saved_by" in copy
-        else ""
-    )
-    emptied = [
+    wiped = [
         draft.add(
             f"etcd/empty-{machine.name}",
             "talos.empty-etcd",
@@ -237,13 +242,13 @@ def _steps(draft: Draft, left: Sequence[Machine], source: Machine, copy: dict[st
         )
         for machine in left
     ]
-    founded = draft.add(
+    bootstrapped = draft.add(
         "etcd/recover",
         "talos.recover-etcd",
         f"Bootstrap etcd on {source.name} from the snapshot",
         "All Kubernetes changes made after the snapshot are lost. The other control-plane nodes rejoin.",
         FOUND,
-        *emptied,
+        *wiped,
         reads=tuple(filter(None, [saved])),
         system="talos",
         settings={"address": source.address, "control_plane": addresses, **copy},
@@ -255,7 +260,7 @@ def _steps(draft: Draft, left: Sequence[Machine], source: Machine, copy: dict[st
         f"Wait for {len(left)} etcd voter{'s' if len(left) > 1 else ''}",
         "Every remaining control-plane node must rejoin etcd.",
         VOTERS,
-        founded,
+        bootstrapped,
         system="talos",
         settings={"control_plane": addresses},
     )
@@ -275,7 +280,7 @@ def _steps(draft: Draft, left: Sequence[Machine], source: Machine, copy: dict[st
         "Kubelets reconnect to the API servers automatically.",
         NODES_READY,
         api,
-        settings={"machines": [m.name for m in (*left, *draft.topology.workers)]},
+        settings={"machines": [machine.name for machine in (*left, *draft.topology.workers)]},
     )
     if len(left) == len(draft.topology.control_plane):
         pods_back(draft, left[0], api)

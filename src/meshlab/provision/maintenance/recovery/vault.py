@@ -1,4 +1,4 @@
-"""The plan that gives Vault a leader again after it lost its quorum for good: who has its data is the group."""
+"""Plan recovering Vault from permanent quorum loss, by resetting its Raft membership with peers.json."""
 
 from __future__ import annotations
 
@@ -16,20 +16,20 @@ from meshlab.provision.systems.vault.steps import CALL, UNSEAL, VOTERS, vault_st
 
 
 def plan_vault_recovery(topology: Topology, target: Target) -> Plan:
-    """Gives the plan that forms Vault's raft group anew of the pods that still have its data; the others join it.
+    """Plan a new Raft group of the pods that still have data, or return the unfinished plan for this.
 
-    Where such a recovery was begun and is not finished, its plan is given again.
+    The empty pods join the group afterwards.
 
     Raises
     ------
     CannotPlan
-        There is another way, or no pod has data; says what to do.
+        A less destructive fix exists, or no pod has data.
     """
 
-    def same(plan: Plan) -> bool:
+    def matches_request(plan: Plan) -> bool:
         return any(step.operation == "vault.leads" for step in plan)
 
-    def write(draft: Draft, situation: Situation) -> None:
+    def add_steps(draft: Draft, situation: Situation) -> None:
         workload = draft.vault()
         if workload is None:
             raise CannotPlan("the spec has no Vault workload")
@@ -37,24 +37,29 @@ def plan_vault_recovery(topology: Topology, target: Target) -> Plan:
         _steps(draft, pods, _survivors(situation.vault(pods)))
 
     return planned(
-        topology, target, f"Recover Vault in {topology.name}", write, purpose="recovery", same=same
+        topology,
+        target,
+        f"Recover Vault in {topology.name}",
+        add_steps,
+        purpose="recovery",
+        same=matches_request,
     )
 
 
 def _survivors(states: Mapping[str, VaultPod]) -> list[str]:
-    """Gives the pods that have Vault's data, once it is sure that they cannot find a leader by themselves."""
+    """Return the pods that have data. Raise `CannotPlan` if Vault could still elect a leader without a reset."""
 
-    def those(state: str) -> list[str]:
-        return [pod for pod, found in states.items() if found == state]
+    def find_pods(state: str) -> list[str]:
+        return [pod for pod, pod_state in states.items() if pod_state == state]
 
-    if leader := those("leads"):
+    if leader := find_pods("leads"):
         raise CannotPlan(f"Vault has quorum ({leader[0]} is the leader); no recovery is needed")
-    if silent := those("silent"):
+    if unreachable := find_pods("silent"):
         raise CannotPlan(
-            f"{', '.join(silent)}: unreachable, and may hold the latest data. First restore or replace their nodes"
+            f"{', '.join(unreachable)}: unreachable, and may hold the latest data. First restore or replace their nodes"
             " with `meshlab apply`"
         )
-    survivors = those("has data")
+    survivors = find_pods("has data")
     if not survivors:
         raise CannotPlan("no pod has Vault data: restore a snapshot, or recreate the cluster")
     if len(survivors) > len(states) // 2:
@@ -66,12 +71,12 @@ def _survivors(states: Mapping[str, VaultPod]) -> list[str]:
 
 
 def _steps(draft: Draft, pods: list[str], survivors: list[str]) -> None:
-    told = vault.recovery(survivors)
+    peers_manifest = vault.recovery(survivors)
     names = " and ".join(survivors)
-    made_by = Draft(draft.topology, draft.target, mode=draft.mode)
-    vault_steps(made_by)
-    template = next(step for step in made_by.steps if step.id == "kubernetes/vault-statefulset")
-    listens = draft.add(
+    bring_up = Draft(draft.topology, draft.target, mode=draft.mode)
+    vault_steps(bring_up)
+    template = next(step for step in bring_up.steps if step.id == "kubernetes/vault-statefulset")
+    statefulset_applied = draft.add(
         template.id,
         template.operation,
         "Ensure Vault pods support peers.json recovery",
@@ -87,8 +92,8 @@ def _steps(draft: Draft, pods: list[str], survivors: list[str]) -> None:
             f"Reset Vault's Raft membership to {names}",
             "Drops the lost Vault members through `peers.json`, so they no longer count towards quorum.",
             APPLY,
-            listens,
-            settings={"manifest": told},
+            statefulset_applied,
+            settings={"manifest": peers_manifest},
             natural_key=f"ConfigMap {vault.NAMESPACE}/{vault.RECOVERY}",
         )
     ]
@@ -103,7 +108,7 @@ def _steps(draft: Draft, pods: list[str], survivors: list[str]) -> None:
             settings={"pods": [pod]},
         )
         last = [_unseal(draft, pod, restarted)]
-    leads = draft.add(
+    leader_elected = draft.add(
         "vault/leads",
         "vault.leads",
         "Wait for Vault to elect a leader",
@@ -112,18 +117,18 @@ def _steps(draft: Draft, pods: list[str], survivors: list[str]) -> None:
         *last,
         settings={"pods": survivors},
     )
-    forgotten = draft.add(
+    peers_deleted = draft.add(
         "kubernetes/vault-peers-gone",
         "kubernetes.apply",
         "Delete the peers.json recovery ConfigMap",
         "If the ConfigMap stayed, a later Vault pod restart would reset Raft membership again.",
         CALL,
-        leads,
+        leader_elected,
         intent="remove",
-        settings={"manifest": told},
+        settings={"manifest": peers_manifest},
         natural_key=f"ConfigMap {vault.NAMESPACE}/{vault.RECOVERY}",
     )
-    joined = [_unseal(draft, pod, forgotten) for pod in pods if pod not in survivors]
+    joined = [_unseal(draft, pod, peers_deleted) for pod in pods if pod not in survivors]
     draft.add(
         "vault/voters",
         "vault.voters",

@@ -1,4 +1,4 @@
-"""The plan that puts a copy in place of what Vault holds, and says before what is lost by that."""
+"""Plan restoring Vault from a snapshot, and list the changes that the restore would discard."""
 
 from __future__ import annotations
 
@@ -30,31 +30,31 @@ RESTORE = Takes(20.0, 0.6, 3.0)
 
 @dataclass(frozen=True)
 class Copy:
-    """What is put back: how its step names it, and when it was made."""
+    """The snapshot to restore: the step settings that identify it, and when it was taken."""
 
     settings: Mapping[str, str]
     made: datetime
 
 
 def plan_restore(topology: Topology, target: Target, snapshot: Path) -> Plan:
-    """Gives the plan that makes Vault hold what a copy holds; where pods have no data at all, it is begun for that.
+    """Plan overwriting Vault's data with a snapshot, or return the unfinished plan for this.
 
-    Where such a restore was begun and is not finished, its plan is given again.
+    If no pod has data, Vault is initialised first.
 
     Parameters
     ----------
     snapshot
-        A copy that `--snapshot vault` made, by its name, or a file that ``raft snapshot save`` wrote.
+        The name of a snapshot from `--snapshot vault`, or a file from ``raft snapshot save``.
 
     Raises
     ------
     CannotPlan
-        The keys of the copy are not in the strongbox, or Vault is neither whole nor empty; says what to do.
+        The snapshot's keys are not in the secret store, or Vault has data but no leader.
     InputError
-        There is no such copy, or it is damaged.
+        The snapshot does not exist or is corrupt.
     """
 
-    def write(draft: Draft, situation: Situation) -> None:
+    def add_steps(draft: Draft, situation: Situation) -> None:
         if target.clients is not None and target.clients.vault is not None:
             raise CannotPlan(
                 "restoring a snapshot can invalidate the token of the client passed as vault=: bind without it, so"
@@ -66,20 +66,20 @@ def plan_restore(topology: Topology, target: Target, snapshot: Path) -> Plan:
                 " from the target"
             )
         pods = insist_on_token(draft, situation)
-        copy = _copy(situation.context, snapshot)
-        lost = _lost(situation, pods, copy)
-        _steps(draft, pods, copy, lives=lost is not None)
+        source = _copy(situation.context, snapshot)
+        lost = _lost(situation, pods, source)
+        _steps(draft, pods, source, lives=lost is not None)
         if lost:
             draft.edits["vault/restore"] = lost
 
     name = f"Restore Vault in {topology.name} from a snapshot"
     return planned(
-        topology, target, name, write, purpose="recovery", same=lambda plan: restored(plan) == snapshot
+        topology, target, name, add_steps, purpose="recovery", same=lambda plan: restored(plan) == snapshot
     )
 
 
 def restored(plan: Plan) -> Path | None:
-    """Gives the copy that a plan puts back, as it was named; None where it puts none back."""
+    """Return the snapshot that a plan restores, as the user specified it; None for other plans."""
     for step in plan:
         if step.operation == "vault.restore":
             return Path(step.settings.get("copy") or step.settings["file"])
@@ -89,31 +89,31 @@ def restored(plan: Plan) -> Path | None:
 def _copy(context: Context, snapshot: Path) -> Copy:
     from meshlab.live.vault.archive import NotASnapshot, examined
 
-    kept = copies(context)
-    ours = str(snapshot) in kept.names()
-    if not ours and not snapshot.is_file():
-        known = [name for name in kept.names() if name.startswith("vault-")]
-        hint = f"saved snapshots: {', '.join(known)}" if known else "take one with `--snapshot vault`"
+    store = copies(context)
+    is_stored = str(snapshot) in store.names()
+    if not is_stored and not snapshot.is_file():
+        available = [name for name in store.names() if name.startswith("vault-")]
+        hint = f"saved snapshots: {', '.join(available)}" if available else "take one with `--snapshot vault`"
         raise InputError.single("--snapshot", f"no saved snapshot or file named {snapshot}", hint)
     try:
-        found = examined(map(bytes, kept.read(str(snapshot))) if ours else pieces_of(snapshot))
+        metadata = examined(map(bytes, store.read(str(snapshot))) if is_stored else pieces_of(snapshot))
     except NotASnapshot as error:
         raise InputError.single(snapshot, str(error), "pass a Vault Raft snapshot") from None
-    when = datetime.fromtimestamp(found.made, UTC)
-    if not ours:
+    taken_at = datetime.fromtimestamp(metadata.made, UTC)
+    if not is_stored:
         with snapshot.open("rb") as file:
             digest = hashlib.file_digest(file, "sha256").hexdigest()
-        return Copy({"file": str(snapshot), "sha256": digest}, when)
-    opens_with = keys.find(context.strongbox, snapshot.name.rpartition("-")[2])
-    if opens_with and not keys.same_seal(context.strongbox, opens_with):
+        return Copy({"file": str(snapshot), "sha256": digest}, taken_at)
+    unseal_keys = keys.find(context.strongbox, snapshot.name.rpartition("-")[2])
+    if unseal_keys and not keys.same_seal(context.strongbox, unseal_keys):
         raise CannotPlan(f"cannot restore {snapshot}: it was taken under a different Vault seal")
-    if not opens_with:
+    if not unseal_keys:
         raise CannotPlan(f"cannot restore {snapshot}: its unseal keys are not in the secret store")
-    return Copy({"copy": str(snapshot)}, when)
+    return Copy({"copy": str(snapshot)}, taken_at)
 
 
 def _lost(situation: Situation, pods: list[str], copy: Copy) -> tuple[Edit, ...] | None:
-    """Gives what was written since the copy was made; None where Vault holds nothing at all."""
+    """Return the changes made since the snapshot, or None if every pod is empty."""
     states = situation.vault(pods)
     if "leads" in states.values():
         with (
@@ -123,38 +123,38 @@ def _lost(situation: Situation, pods: list[str], copy: Copy) -> tuple[Edit, ...]
             return changed_since(client, copy.made)
     if set(states.values()) == {"empty"}:
         return None
-    told = ", ".join(
+    summary = ", ".join(
         f"{pod} {'unreachable' if state == 'silent' else state}" for pod, state in states.items()
     )
     raise CannotPlan(
-        f"Vault has no leader ({told}); a restore needs a leader or all pods empty. Unseal them with `meshlab apply`,"
-        " or, if quorum is permanently lost, first run `--recover vault` without a snapshot"
+        f"Vault has no leader ({summary}); a restore needs a leader or all pods empty. Unseal them with `meshlab"
+        " apply`, or, if quorum is permanently lost, first run `--recover vault` without a snapshot"
     )
 
 
 def _steps(draft: Draft, pods: list[str], copy: Copy, *, lives: bool) -> None:
-    when = f"{copy.made:%Y-%m-%d %H:%M:%S} UTC"
-    back = draft.add(
+    taken_at = f"{copy.made:%Y-%m-%d %H:%M:%S} UTC"
+    last = draft.add(
         "vault/restore",
         "vault.restore",
-        f"Overwrite all Vault data with the snapshot of {when}",
+        f"Overwrite all Vault data with the snapshot of {taken_at}",
         "Secrets, policies and tokens written after the snapshot are lost; those deleted after it return.",
         RESTORE,
         *([save_vault(draft, pods)] if lives else []),
         settings={"pods": pods, **copy.settings},
     )
     if not lives:
-        back = draft.add(
+        last = draft.add(
             f"vault/restart-{pods[0]}",
             "vault.restart",
             f"Restart {pods[0]}",
             "Vault loads the snapshot's seal configuration only after a restart.",
             PODS,
-            back,
+            last,
             settings={"pods": [pods[0]]},
         )
-    unsealed = unseal_again(draft, pods, "An older snapshot may need its original unseal keys.", back)
-    whole = draft.add(
+    unsealed = unseal_again(draft, pods, "An older snapshot may need its original unseal keys.", last)
+    voters_ready = draft.add(
         "vault/voters",
         "vault.voters",
         f"Wait for {len(pods)} Vault voters",
@@ -170,7 +170,7 @@ def _steps(draft: Draft, pods: list[str], copy: Copy, *, lives: bool) -> None:
             "Verify that the snapshot was restored",
             "Reads back a marker written to Vault just before the snapshot was taken.",
             CALL,
-            whole,
+            voters_ready,
             intent="check",
             settings={"pods": pods, "copy": copy.settings["copy"]},
         )

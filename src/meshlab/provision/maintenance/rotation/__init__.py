@@ -1,1 +1,1 @@
-"""Plans by which a secret follows another: authorities, shares, seals, and the secret of a chain node."""
+"""Plans that rotate secrets: CAs (`ca`), Vault's key `shares` and `seal`, and the Ethereum `jwt`."""

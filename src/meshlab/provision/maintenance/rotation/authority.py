@@ -1,4 +1,7 @@
-"""The plan by which the certificate authority of Talos, or of Kubernetes, is followed by a new one, while all serve."""
+"""Plan rotating the Talos or Kubernetes CA without downtime.
+
+There are three phases: trust the new CA ("accepted"), issue from it ("issuing"), and drop the old CA ("alone").
+"""
 
 from __future__ import annotations
 
@@ -65,15 +68,14 @@ _ON_MACHINES: Mapping[Turn, str] = {
 
 
 def plan_rotation(topology: Topology, target: Target, of: Of) -> Plan:
-    """Gives the plan that makes a new certificate authority and ends the present one, in three turns.
+    """Plan replacing a CA, or return the unfinished plan for this.
 
-    Where such a rotation was begun and is not finished, its plan is given again; where its run was given up, a new plan
-    goes on from the turn that was made last.
+    After an abandoned run, the new plan continues from the phase that the secret store has reached.
 
     Raises
     ------
     CannotPlan
-        A machine is away, or has an authority that is not ours. Says what to do.
+        A machine is unreachable, or trusts a CA that is not in the secret store.
     """
     name = f"Rotate the {of.capitalize()} CA of {topology.name}"
     return planned(topology, target, name, partial(_write, of), same=lambda plan: rotated(plan) == of)
@@ -83,8 +85,8 @@ def _write(of: Of, draft: Draft, situation: Situation) -> None:
     topology = draft.topology
     target = draft.target
     context = situation.context
-    ours = INIT_REPLY in context.strongbox and has_token(target, context.strongbox)
-    workload = draft.vault() if ours and of == "kubernetes" else None
+    manages_vault = INIT_REPLY in context.strongbox and has_token(target, context.strongbox)
+    workload = draft.vault() if manages_vault and of == "kubernetes" else None
     pods = {pod: situation.vault_pod(pod)[0] for pod in vault.pods(workload.replicas)} if workload else {}
     if draft.mode == "omni":
         _through_omni(draft, of, context, pods)
@@ -103,57 +105,59 @@ def _write(of: Of, draft: Draft, situation: Situation) -> None:
         raise CannotPlan(f"{topology.name} has no CA to rotate yet: run `meshlab apply` first")
     bundle = context.connections.talos_secrets
     _insist(context, topology.machines, bundle, OF[of])
-    present = turn_of(bundle, OF[of])
-    turns = TURNS if present == "alone" else TURNS[TURNS.index(present) :]
+    current_phase = turn_of(bundle, OF[of])
+    phases = TURNS if current_phase == "alone" else TURNS[TURNS.index(current_phase) :]
     last: Sequence[str] = ()
-    for turn in turns:
-        last = _turned(draft, of, turn, last)
+    for phase in phases:
+        last = _turned(draft, of, phase, last)
         if of == "kubernetes":
-            last = _told(draft, turn, last, pods)
+            last = _told(draft, phase, last, pods)
 
 
 def rotated(plan: Plan) -> Of | None:
-    """Gives whose authority a plan renews; None where it renews none."""
+    """Return the component whose CA a plan rotates; None for other plans."""
     for step in plan:
         if step.operation == "strongbox.authority":
-            return next(of for of, which in OF.items() if which == step.settings["authority"])
+            return next(
+                component for component, ca_name in OF.items() if ca_name == step.settings["authority"]
+            )
         if step.operation == "omni.authority":
-            return next(of for of in OF if of == step.settings["of"])
+            return next(component for component in OF if component == step.settings["of"])
     return None
 
 
 def _through_omni(draft: Draft, of: Of, context: Context, pods: Mapping[str, str]) -> None:
-    """Adds the steps by which Omni makes all three turns; pods learn of it afterwards, for it waits for nobody."""
+    """Add a rotation by Omni. It does not pause between phases, so pods are updated only at the end."""
     name = of.capitalize()
     count = len(draft.topology.machines)
     try:
-        asking = {"of": of, "after": last_request(context, "querying Omni", of)}
-        former = sorted(told_to_pods(context, "querying Kubernetes")) if of == "kubernetes" else []
+        request_settings = {"of": of, "after": last_request(context, "querying Omni", of)}
+        old_fingerprints = sorted(told_to_pods(context, "querying Kubernetes")) if of == "kubernetes" else []
     except StepFailed as error:
         raise CannotPlan(f"cannot determine the current CA: {error}") from None
-    asked = draft.add(
+    requested = draft.add(
         f"omni/{of}-authority",
         "omni.authority",
         f"Rotate the {name} CA through Omni",
         "Credentials that connect through Omni stay valid; those that connect directly to nodes stop working.",
         CALL,
-        settings=asking,
+        settings=request_settings,
         natural_key=f"the {name} CA of {draft.topology.name} in Omni",
         caution=_UNTIL_THE_END if of == "kubernetes" else "",
     )
-    each = FOLLOWS[of]
+    per_node = FOLLOWS[of]
     done = draft.add(
         f"omni/{of}-rotated",
         "omni.rotated",
         f"Wait for Omni to rotate the CA on {count} nodes",
         "In three passes, each node trusts the new CA, gets new certificates and drops the old CA.",
-        replace(each, median=3 * count * each.median, embedded=3 * count * each.embedded),
-        asked,
+        replace(per_node, median=3 * count * per_node.median, embedded=3 * count * per_node.embedded),
+        requested,
         intent="check",
-        settings=asking | {"machines": count},
+        settings=request_settings | {"machines": count},
     )
     if of == "kubernetes":
-        told = draft.add(
+        published = draft.add(
             "kubernetes/authority-told",
             "kubernetes.authority-told",
             "Wait for kube-root-ca.crt to contain only the new CA",
@@ -161,64 +165,69 @@ def _through_omni(draft: Draft, of: Of, context: Context, pods: Mapping[str, str
             ROLLED,
             done,
             intent="check",
-            settings={"former": former},
+            settings={"former": old_fingerprints},
         )
-        _told(draft, "issuing", _told(draft, "alone", [told], pods), pods)
+        vault_updated = _told(draft, "alone", [published], pods)
+        _told(draft, "issuing", vault_updated, pods)
 
 
 def _insist(context: Context, machines: Sequence[Machine], bundle: SecretsBundle, which: Authority) -> None:
-    """Insists that every machine answers, and knows the authorities of the strongbox and no others."""
+    """Raise `CannotPlan` unless every machine is reachable and trusts only CAs from the secret store."""
 
-    def ask(machine: Machine) -> Secret[str]:
+    def read_config(machine: Machine) -> Secret[str]:
         with (
             talos_errors(f"querying {machine.name}"),
             context.connections.talos(machine.address, timeout_s=LOOK_S) as client,
         ):
             return client.machine_configuration()
 
-    found = dict(zip((machine.name for machine in machines), of_each(ask, machines), strict=True))
-    silent = [name for name, config in found.items() if config is None]
-    if silent:
+    configs = dict(zip((machine.name for machine in machines), of_each(read_config, machines), strict=True))
+    unreachable = [name for name, config in configs.items() if config is None]
+    if unreachable:
         raise CannotPlan(
-            f"{', '.join(silent)}: Talos API unreachable. A node that misses the CA rotation is locked out: first"
+            f"{', '.join(unreachable)}: Talos API unreachable. A node that misses the CA rotation is locked out: first"
             " restore it (`meshlab apply`) or remove it (`--retire`, `--lost`)"
         )
-    ours = prints(bundle.trusted(which))
-    strangers = [
-        name for name, config in found.items() if config is not None and _known(config, which) - ours
+    trusted = prints(bundle.trusted(which))
+    with_unknown_ca = [
+        name for name, config in configs.items() if config is not None and _known(config, which) - trusted
     ]
-    if strangers:
+    if with_unknown_ca:
         raise CannotPlan(
-            f"{', '.join(strangers)}: found a CA that is not in the secret store. Let any other rotation (`talosctl"
-            " rotate-ca`) finish, then import the current CAs with `meshlab import --live`"
+            f"{', '.join(with_unknown_ca)}: found a CA that is not in the secret store. Let any other rotation"
+            " (`talosctl rotate-ca`) finish, then import the current CAs with `meshlab import --live`"
         )
 
 
 def _known(config: Secret[str], which: Authority) -> set[str]:
-    """Gives the prints of the authorities that a machine's configuration names."""
+    """Return the fingerprints of the issuing and accepted CAs in a machine config."""
     documents = [document for document in yaml_text.load_all(config.reveal()) if document]
     main = next(document for document in documents if "machine" in document)
     issuing, _, accepted = authorities_in(main[PARTS[which]])
-    return {one for text in (issuing, *accepted) for one in prints(base64.b64decode(text).decode())}
+    return {
+        fingerprint
+        for text in (issuing, *accepted)
+        for fingerprint in prints(base64.b64decode(text).decode())
+    }
 
 
 def _turned(draft: Draft, of: Of, turn: Turn, before: Sequence[str]) -> list[str]:
-    """Adds one turn: in the strongbox, then on one machine after the other."""
-    title, why = _TITLES[turn]
+    """Add one phase: update the secret store, then one machine at a time."""
+    title, reason = _TITLES[turn]
     last = draft.add(
         f"strongbox/{of}-{turn}",
         "strongbox.authority",
         title.format(name=of.capitalize()),
-        why,
+        reason,
         BOX,
         *before,
         settings={"authority": OF[of], "turn": turn},
         natural_key="secret store",
     )
     machines = [*draft.topology.control_plane, *draft.topology.workers]
-    if turn == "alone":  # a worker's kubelet may have a certificate of the former one until its own turn
+    if turn == "alone":  # workers first: a kubelet may use a certificate from the old CA until it is updated
         machines = [*draft.topology.workers, *draft.topology.control_plane]
-    why = (
+    reason = (
         "Changes the certificates that the node presents and trusts, without downtime."
         if of == "talos"
         else "Restarts the node's kubelet and any API server. Pods keep running; clients use another API server."
@@ -228,7 +237,7 @@ def _turned(draft: Draft, of: Of, turn: Turn, before: Sequence[str]) -> list[str
             f"talos/{of}-{turn}-{machine.name}",
             "strongbox.followed",
             _ON_MACHINES[turn].format(machine=machine.name),
-            why,
+            reason,
             FOLLOWS[of],
             last,
             settings={
@@ -243,27 +252,27 @@ def _turned(draft: Draft, of: Of, turn: Turn, before: Sequence[str]) -> list[str
 
 
 def _told(draft: Draft, turn: Turn, last: Sequence[str], machines: Mapping[str, str]) -> list[str]:
-    """Adds what pods need that speak with the API: they know its authority from when they started.
+    """Add a phase's steps for pods that use the Kubernetes API, which load its CA only at startup.
 
-    `machines` has those of Vault's pods, where that is ours.
+    `machines` maps each Vault pod to its machine. It is empty unless meshlab manages Vault.
     """
-    ends = list(last)
+    last_steps = list(last)
     pods = list(machines)
-    if pods and turn != "issuing":  # the same two count before and after that turn
-        ends = [
+    if pods and turn != "issuing":  # the issuing phase does not change the set of trusted CAs
+        last_steps = [
             draft.add(
                 f"vault/sign-in-{turn}",
                 "vault.kubernetes-auth",
                 "Update the Kubernetes CAs that Vault trusts",
                 "Vault must trust the API server's certificate to validate pod logins.",
                 CALL,
-                *ends,
+                *last_steps,
                 settings=sign_in(pods),
             )
         ]
     if turn != "issuing":
-        return ends
-    ends = [
+        return last_steps
+    last_steps = [
         draft.add(
             "kubernetes/system-pods",
             "kubernetes.system-pods",
@@ -271,11 +280,11 @@ def _told(draft: Draft, turn: Turn, last: Sequence[str], machines: Mapping[str, 
             "CNI, kube-proxy and DNS pods load the CA only at startup. Restart your own pods that use the Kubernetes"
             " API with `kubectl rollout restart`.",
             ROLLED,
-            *ends,
+            *last_steps,
         )
     ]
     if pods:
-        ends = [_voters(draft, pods, "before", ends)]
+        last_steps = [_voters(draft, pods, "before", last_steps)]
     for pod in pods:
         restarted = draft.add(
             f"vault/restart-{pod}",
@@ -283,16 +292,15 @@ def _told(draft: Draft, turn: Turn, last: Sequence[str], machines: Mapping[str, 
             f"Restart {pod}",
             "Vault loads the Kubernetes CA only at startup and needs it to label the active pod.",
             PODS,
-            *ends,
+            *last_steps,
             settings={"pods": [pod]},
-            effects=(Effect(machines[pod], during=State.SEALED),)
-            if len(pods) > 2
-            else (),  # fewer pause anyway
+            # With fewer than three pods an outage is unavoidable, so the quorum guard must not block it.
+            effects=(Effect(machines[pod], during=State.SEALED),) if len(pods) > 2 else (),
             only="hashicorp",
         )
-        opened_again = unseal_again(draft, [pod], "Vault is sealed after a restart.", restarted)
-        ends = [_voters(draft, pods, f"after-{pod}", opened_again)]
-    return ends
+        unsealed = unseal_again(draft, [pod], "Vault is sealed after a restart.", restarted)
+        last_steps = [_voters(draft, pods, f"after-{pod}", unsealed)]
+    return last_steps
 
 
 def _voters(draft: Draft, pods: list[str], when: str, needs: Sequence[str]) -> str:

@@ -1,4 +1,4 @@
-"""The plan that gives Ethereum's clients another secret for the engine API between them."""
+"""Plan rotating the JWT secret that Ethereum's clients use for the Engine API."""
 
 from __future__ import annotations
 
@@ -22,14 +22,12 @@ END = Takes(30.0, 0.8, 1.0)
 
 
 def plan_jwt(topology: Topology, target: Target) -> Plan:
-    """Gives the plan that makes a new secret, and starts each Ethereum node anew with it, one after the other.
-
-    Where such a plan was begun and is not finished, it is given again.
+    """Plan a new secret and a rolling restart of the Ethereum nodes, or return the unfinished plan for this.
 
     Raises
     ------
     CannotPlan
-        There is no such secret of ours.
+        meshlab manages no JWT secret for this cluster.
     """
     return planned(
         topology, target, f"Rotate the Ethereum JWT secret of {topology.name}", _write, same=renews_jwt
@@ -37,19 +35,18 @@ def plan_jwt(topology: Topology, target: Target) -> Plan:
 
 
 def renews_jwt(plan: Plan) -> bool:
-    """Says whether this is what a plan is for."""
     return any(step.operation == "chains.new-jwt" for step in plan)
 
 
 def _write(draft: Draft, situation: Situation) -> None:
-    box = situation.context.strongbox
+    store = situation.context.strongbox
     nodes = [
         (chain, *node)
         for chain in draft.chains()
         if chain.role == "ethereum"
         for node in names(chain).items()
     ]
-    if not nodes or JWT not in box:
+    if not nodes or JWT not in store:
         raise CannotPlan(f"{draft.topology.name} has no Ethereum node with a JWT secret managed by meshlab")
     last = draft.add(
         "strongbox/jwt",
@@ -57,7 +54,7 @@ def _write(draft: Draft, situation: Situation) -> None:
         "Generate a new Engine API JWT secret",
         "Anyone with the old secret can control which chain the execution client follows.",
         BOX,
-        settings={"former": mark(box)},
+        settings={"former": mark(store)},
         natural_key="secret store",
     )
     (last,) = secret_steps(draft, "ethereum", "ethereum", last)
@@ -73,9 +70,9 @@ def _write(draft: Draft, situation: Situation) -> None:
             settings={"pod": pod, "uid": insisted(partial(uid_of, situation.context, pod)) or "none"},
             effects=(Effect(chain.role, during=State.DOWN),),
         )
-        why = "The Ethereum node keeps its data and catches up on missed blocks."
+        reason = "The Ethereum node keeps its data and catches up on missed blocks."
         settings = {"pods": {pod: machine}}
         title = f"Wait for {name} to serve RPC again"
         last = draft.add(
-            f"chains/{name}", "chains.serves", title, why, SERVES[chain.role], last, settings=settings
+            f"chains/{name}", "chains.serves", title, reason, SERVES[chain.role], last, settings=settings
         )

@@ -1,4 +1,4 @@
-"""The plan that gives Vault the seal of the spec, while it serves: from shares to a key of AWS KMS, or back."""
+"""Plan an online migration of Vault's seal between Shamir key shares and AWS KMS."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _PAUSE = "The leader steps down first: Vault is unavailable for a few seconds un
 
 @dataclass(frozen=True)
 class Pod:
-    """One pod as it is now; `seal` is None where it does not say."""
+    """The current state of a Vault pod. `seal` is None if its seal status could not be read."""
 
     name: str
     machine: str
@@ -50,45 +50,47 @@ class Pod:
         return self.answers and not (self.seal and self.seal.sealed)
 
     def lacks(self, wanted: str) -> bool:
-        """Whether its data is known to have another seal: one that migrates names the seal that is to come."""
+        """Return whether the pod's data is known to use a different seal. A migrating pod reports its target seal."""
         return self.seal is not None and (self.seal.kind == wanted) == self.seal.migrating
 
 
 def plan_reseal(topology: Topology, target: Target) -> Plan:
-    """Gives the plan that migrates Vault to the seal that the spec names.
+    """Plan migrating Vault to the seal in the spec.
 
-    A run that was interrupted goes on with its plan. After one that failed, or where the spec names the former seal
-    again, a new plan leads from where the pods are.
+    An interrupted run resumes its plan. After a failed run, or if the spec is reverted, a new plan starts from
+    the current state of the pods.
 
     Raises
     ------
     CannotPlan
-        Vault has that seal, or cannot get it now; says why, and what to do.
+        Vault already uses that seal, or cannot be migrated now.
     """
     workload = Draft(topology, target).vault()
-    wanted = (workload and workload.seal) or "shamir"
+    desired = (workload and workload.seal) or "shamir"
 
-    def same(plan: Plan) -> bool:
-        return reseals(plan) == wanted and attach(target, topology.name, plan.run).outcome in _GOES_ON
+    def matches_request(plan: Plan) -> bool:
+        return reseals(plan) == desired and attach(target, topology.name, plan.run).outcome in _GOES_ON
 
-    def write(draft: Draft, situation: Situation) -> None:
+    def add_steps(draft: Draft, situation: Situation) -> None:
         names = insist_on_token(draft, situation, half_way=True)
-        box = situation.context.strongbox
+        store = situation.context.strongbox
         assert workload is not None
-        if keys.INIT_REPLY not in box:
+        if keys.INIT_REPLY not in store:
             raise CannotPlan(
-                f"{topology.name} has no Vault yet: `meshlab apply` initialises it with the {wanted} seal"
+                f"{topology.name} has no Vault yet: `meshlab apply` initialises it with the {desired} seal"
             )
-        if keys.TO_COME in box:
+        if keys.TO_COME in store:
             raise CannotPlan("a Vault rekey is unfinished: complete it with `meshlab apply --rekey` first")
         pods = [_looked_at(situation, name) for name in names]
-        steps(draft, workload, pods, half_way=keys.SEAL_TO_COME in box)
+        steps(draft, workload, pods, half_way=keys.SEAL_TO_COME in store)
 
-    return planned(topology, target, f"Migrate Vault in {topology.name} to {wanted}", write, same=same)
+    return planned(
+        topology, target, f"Migrate Vault in {topology.name} to {desired}", add_steps, same=matches_request
+    )
 
 
 def reseals(plan: Plan) -> str:
-    """Gives the seal that a plan leads to; nothing where it leads to none."""
+    """Return the seal that a plan migrates to; empty for other plans."""
     return next((str(step.settings["seal"]) for step in plan if step.operation == "vault.shares"), "")
 
 
@@ -106,18 +108,12 @@ def _looked_at(situation: Situation, name: str) -> Pod:
 
 
 def steps(draft: Draft, workload: Workload, pods: Sequence[Pod], *, half_way: bool) -> None:
-    """Adds the steps from where the pods are to the workload's seal.
-
-    Raises
-    ------
-    CannotPlan
-        There is no such way.
-    """
-    wanted = workload.seal or "shamir"
+    """Add the steps from the pods' current state to the workload's seal, or raise `CannotPlan`."""
+    desired = workload.seal or "shamir"
     names = [pod.name for pod in pods]
     _insist(draft, workload, pods, half_way=half_way)
     last = [] if half_way else [save_vault(draft, names)]
-    mark = draft.add(
+    started = draft.add(
         "vault/under-way",
         "vault.under-way",
         "Record the start of the seal migration",
@@ -125,67 +121,67 @@ def steps(draft: Draft, workload: Workload, pods: Sequence[Pod], *, half_way: bo
         CALL,
         *last,
     )
-    last = access_steps(draft, mark) if wanted == "awskms" else [mark]
-    # Who does not serve costs no vote; who leads migrates nothing, and goes last.
+    last = access_steps(draft, started) if desired == "awskms" else [started]
+    # Unavailable pods go first, as restarting them costs no vote. The current leader cannot migrate, so it is last.
     order = sorted(pods, key=lambda pod: (pod.serves, pod.leads))
-    if any(pod.lacks(wanted) for pod in pods):
-        through = _round(draft, workload, order, wanted, last)
+    if any(pod.lacks(desired) for pod in pods):
+        restarted = _round(draft, workload, order, desired, last)
         last = [
             draft.add(
                 "vault/migrated",
                 "vault.migrated",
-                f"Verify that every Vault pod uses the {wanted} seal",
+                f"Verify that every Vault pod uses the {desired} seal",
                 "The old seal configuration can be removed only after every pod has migrated.",
                 CALL,
-                through,
-                settings={"pods": names, "seal": wanted},
+                restarted,
+                settings={"pods": names, "seal": desired},
             )
         ]
-    end = draft.add(
+    last_step = draft.add(
         "vault/shares",
         "vault.shares",
-        f"Store the key shares as {'unseal' if wanted == 'shamir' else 'recovery'} keys",
+        f"Store the key shares as {'unseal' if desired == 'shamir' else 'recovery'} keys",
         "The key shares themselves do not change and need no redistribution.",
         CALL,
         _round(draft, workload, order, "", last),
-        settings={"seal": wanted},
+        settings={"seal": desired},
         natural_key="secret store",
     )
-    end = save_vault(draft, names, end, name="vault/save-after")
-    end = access_removal(draft, end) if wanted == "shamir" and draft.cloud else end
+    last_step = save_vault(draft, names, last_step, name="vault/save-after")
+    last_step = access_removal(draft, last_step) if desired == "shamir" and draft.cloud else last_step
     draft.add(
         "vault/arrived",
         "vault.under-way",
         "Record the end of the seal migration",
         "Allows other plans to change Vault again, now that the seal migration is complete.",
         CALL,
-        end,
+        last_step,
         intent="remove",
     )
 
 
 def _insist(draft: Draft, workload: Workload, pods: Sequence[Pod], *, half_way: bool) -> None:
-    wanted = workload.seal or "shamir"
-    if other := sorted({pod.image for pod in pods} - {workload.image}):
+    desired = workload.seal or "shamir"
+    if other_images := sorted({pod.image for pod in pods} - {workload.image}):
         raise CannotPlan(
-            f"Vault pods run {', '.join(other)}, but the spec has {workload.image}: change the image and seal"
+            f"Vault pods run {', '.join(other_images)}, but the spec has {workload.image}: change the image and seal"
             " separately"
         )
-    if wanted == "awskms" and (why := lacks_kms(workload)):
-        raise CannotPlan(why)
-    racked = sorted({pod.machine for pod in pods} - {machine.name for machine in draft.cloud})
-    if wanted == "awskms" and racked:
-        raise CannotPlan(f"{', '.join(racked)}: the awskms seal needs an EC2 instance with an IAM role")
+    if desired == "awskms" and (reason := lacks_kms(workload)):
+        raise CannotPlan(reason)
+    on_premises = sorted({pod.machine for pod in pods} - {machine.name for machine in draft.cloud})
+    if desired == "awskms" and on_premises:
+        raise CannotPlan(f"{', '.join(on_premises)}: the awskms seal needs an EC2 instance with an IAM role")
     if all(pod.seal is None for pod in pods):
         raise CannotPlan(f"no Vault pod reports its seal type: check `kubectl -n {vault.NAMESPACE} logs`")
     if half_way:
         return
-    if not any(pod.lacks(wanted) for pod in pods):
-        raise CannotPlan(f"Vault already uses the {wanted} seal: to migrate, change `seal:` in the spec")
-    if away := [pod.name for pod in pods if not pod.serves]:
+    if not any(pod.lacks(desired) for pod in pods):
+        raise CannotPlan(f"Vault already uses the {desired} seal: to migrate, change `seal:` in the spec")
+    if unavailable := [pod.name for pod in pods if not pod.serves]:
         raise CannotPlan(
-            f"{', '.join(away)}: sealed or unreachable. Before migrating, unseal all pods by running `meshlab apply`"
-            " with the current seal in the spec"
+            f"{', '.join(unavailable)}: sealed or unreachable. Before migrating, unseal all pods by running `meshlab"
+            " apply` with the current seal in the spec"
         )
     if len(pods) < 3:
         raise CannotPlan(
@@ -196,19 +192,19 @@ def _insist(draft: Draft, workload: Workload, pods: Sequence[Pod], *, half_way: 
 def _round(
     draft: Draft, workload: Workload, order: Sequence[Pod], migrates: str, needs: Sequence[str]
 ) -> str:
-    """Adds one start of every pod: to take the seal that it `migrates` to, or, without one, as pods usually run."""
-    usual = pod_set(draft, workload)
-    when = "migrating" if migrates else "usual"
-    how = f"for migration to the {migrates} seal" if migrates else "for normal operation"
+    """Add a restart of every pod: to migrate to `target_seal`, or for normal operation if that is empty."""
+    stateful_set = pod_set(draft, workload)
+    phase = "migrating" if migrates else "usual"
+    purpose = f"for migration to the {migrates} seal" if migrates else "for normal operation"
     last = list(needs)
-    # In this order: a pod that says that it migrates has the configuration for it.
-    for manifest, why in (
+    # The ConfigMap goes first, so that any pod that is marked as migrating has the matching configuration.
+    for manifest, reason in (
         (
             configured(draft, workload, leaves_kms=migrates == "shamir"),
             "Vault reads its seal configuration only at startup.",
         ),
         (
-            vault.migrating(usual, migrates) if migrates else usual,
+            vault.migrating(stateful_set, migrates) if migrates else stateful_set,
             "Vault pods keep running; later steps restart them one at a time.",
         ),
     ):
@@ -216,10 +212,10 @@ def _round(
         name = manifest["metadata"]["name"]
         last = [
             draft.add(
-                f"kubernetes/vault-{kind.lower()}-{when}",
+                f"kubernetes/vault-{kind.lower()}-{phase}",
                 "kubernetes.apply",
-                f"Apply Vault's {kind} {how}",
-                why,
+                f"Apply Vault's {kind} {purpose}",
+                reason,
                 APPLY,
                 *last,
                 settings={"manifest": manifest},
@@ -230,9 +226,9 @@ def _round(
     for pod in order:
         last = [
             draft.add(
-                f"vault/{when}-{pod.name}",
+                f"vault/{phase}-{pod.name}",
                 "vault.start-anew",
-                f"Restart {pod.name} {how}",
+                f"Restart {pod.name} {purpose}",
                 "Unseals the pod with -migrate; the first such pod to become leader migrates the seal."
                 if migrates
                 else "Confirms that the pod unseals with the new seal, and restores its Kubernetes health probes.",

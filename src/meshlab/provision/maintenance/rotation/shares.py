@@ -1,4 +1,4 @@
-"""The plan that gives Vault new unseal shares, while it serves."""
+"""Plan an online rekey of Vault, which replaces its unseal key shares."""
 
 from __future__ import annotations
 
@@ -16,38 +16,36 @@ from meshlab.provision.systems.vault.steps import VOTERS, unseal_again
 
 REKEY = Takes(3.0, 0.5, 0.5)
 MOST = 255
-"""Vault's own limit of shares (``SealConfig.Validate``)."""
+"""Vault's limit (``SealConfig.Validate``)."""
 
 
 def plan_rekey(topology: Topology, target: Target, shares: str) -> Plan:
-    """Gives the plan that makes new shares of Vault's key, and ends the old ones.
-
-    Where a run of the very same steps was begun and is not finished, its plan is given again.
+    """Plan replacing Vault's key shares, or return the unfinished plan with the same steps.
 
     Parameters
     ----------
     shares
-        How many are enough, and how many there are: ``3/5``.
+        ``THRESHOLD/SHARES``, such as ``3/5``.
 
     Raises
     ------
     CannotPlan
-        There is no Vault, or no token of it that may do that.
+        The spec has no Vault, or no Vault token is available.
     InputError
-        There can be no such shares.
+        `shares` is malformed or out of range.
     """
-    threshold, number = _read(shares)
+    threshold, share_count = _read(shares)
 
-    def write(draft: Draft, situation: Situation) -> None:
-        _steps(draft, insist_on_token(draft, situation), threshold, number)
+    def add_steps(draft: Draft, situation: Situation) -> None:
+        _steps(draft, insist_on_token(draft, situation), threshold, share_count)
 
-    return planned(topology, target, f"Rekey Vault in {topology.name}", write)
+    return planned(topology, target, f"Rekey Vault in {topology.name}", add_steps)
 
 
 def _steps(draft: Draft, pods: list[str], threshold: int, number: int) -> None:
-    why = "A Vault pod that is down during the rekey would still need the old keys."
-    unsealed = unseal_again(draft, pods, why)
-    whole = draft.add(
+    reason = "A Vault pod that is down during the rekey would still need the old keys."
+    unsealed = unseal_again(draft, pods, reason)
+    voters_ready = draft.add(
         "vault/voters",
         "vault.voters",
         f"Wait for {len(pods)} Vault voters",
@@ -62,7 +60,7 @@ def _steps(draft: Draft, pods: list[str], threshold: int, number: int) -> None:
         f"Rekey Vault to {number} key shares with a threshold of {threshold}",
         "Invalidates the old key shares (except for older snapshots) once the new ones are in the secret store.",
         REKEY,
-        whole,
+        voters_ready,
         settings={"pods": pods, "shares": number, "threshold": threshold},
         natural_key="secret store",
         preconditions=("the secret store is writable", "no other rekey is in progress"),
@@ -70,7 +68,7 @@ def _steps(draft: Draft, pods: list[str], threshold: int, number: int) -> None:
 
 
 def rekeyed(plan: Plan) -> str:
-    """Gives the shares that a plan makes, as they were asked for; nothing where it makes none."""
+    """Return the ``THRESHOLD/SHARES`` of a rekey plan; empty for other plans."""
     for step in plan:
         if step.operation == "vault.rekey":
             return f"{step.settings['threshold']}/{step.settings['shares']}"
@@ -78,12 +76,12 @@ def rekeyed(plan: Plan) -> str:
 
 
 def _read(shares: str) -> tuple[int, int]:
-    found = re.fullmatch(r"(\d{1,3})/(\d{1,3})", shares)
-    threshold, number = (int(found[1]), int(found[2])) if found else (0, 0)
-    if not (2 <= threshold <= number <= MOST or threshold == number == 1):
+    match = re.fullmatch(r"(\d{1,3})/(\d{1,3})", shares)
+    threshold, share_count = (int(match[1]), int(match[2])) if match else (0, 0)
+    if not (2 <= threshold <= share_count <= MOST or threshold == share_count == 1):
         raise InputError.single(
             "--rekey",
             f"expected THRESHOLD/SHARES with 2 <= THRESHOLD <= SHARES <= {MOST}, or 1/1; got {shares}",
             "for example, 3/5 means that any 3 of 5 key shares unseal Vault",
         )
-    return threshold, number
+    return threshold, share_count

@@ -1,1 +1,4 @@
-"""Kubernetes: what its steps do, its part of the plans, how long they take, what is proven of it."""
+"""Provisioning of Kubernetes: operations, plan steps and verification checks.
+
+Start with `steps`, which builds this part of a plan. `system` registers the operations that the steps run.
+"""

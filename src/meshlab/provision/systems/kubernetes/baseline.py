@@ -121,5 +121,5 @@ def _pods_needed(snapshot: Snapshot, workload: str, before: int) -> int:
 
 def _container_digest(pod: Record) -> str:
     statuses = pod.status.get("containerStatuses") or ()
-    runs = [(one.get("containerID"), dig(one, "state", "running", "startedAt")) for one in statuses]
+    runs = [(status.get("containerID"), dig(status, "state", "running", "startedAt")) for status in statuses]
     return hashlib.sha256(repr((pod.key, runs)).encode()).hexdigest()[:12]

@@ -1,4 +1,4 @@
-"""Calls to the Kubernetes API, errors turned into reactions."""
+"""Error translation for Kubernetes API calls, and predicates on object status."""
 
 from __future__ import annotations
 
@@ -11,43 +11,43 @@ from meshlab.provision.systems.outcome import Reaction, StepFailed
 
 @contextmanager
 def kubernetes_errors(what: str) -> Iterator[None]:
-    """Turns a Kubernetes error into what the executor does about it. Applying again is always harmless."""
+    """Convert a `KubernetesError` to `StepFailed`. Transient errors are retried, since apply is idempotent."""
     from meshlab.live.kubernetes import KubernetesError
 
     try:
         yield
     except KubernetesError as error:
-        silent = unanswered(error.status)
-        reaction: Reaction = "retry" if silent or error.status == 409 else "stop"
+        unavailable = unanswered(error.status)
+        reaction: Reaction = "retry" if unavailable or error.status == 409 else "stop"
         hint = "; a plain `meshlab apply` reissues meshlab's own kubeconfig" if error.status == 401 else ""
-        raise StepFailed(f"{what}: {error}{hint}", reaction, silent=silent) from None
+        raise StepFailed(f"{what}: {error}{hint}", reaction, silent=unavailable) from None
 
 
 def unanswered(status: int) -> bool:
-    """Says whether an HTTP status leaves a question open: no server answered, or one that had trouble of its own."""
+    """Return whether an HTTP status means no response (0), a timeout, throttling or a server error."""
     return status in (0, 408, 429) or status >= 500
 
 
 def is_true(thing: Mapping[str, Any], condition: str) -> bool:
-    """Says whether a node's or pod's condition is True."""
+    """Return whether a condition of a Node or pod has the status True."""
     conditions = thing.get("status", {}).get("conditions") or ()
-    return any(c["type"] == condition and c["status"] == "True" for c in conditions)
+    return any(entry["type"] == condition and entry["status"] == "True" for entry in conditions)
 
 
 def rolled_out(workload: Mapping[str, Any]) -> bool:
-    """Tells whether all pods of a DaemonSet or Deployment are of its present template, and serve.
+    """Return whether all pods of a DaemonSet or Deployment are up to date and available.
 
-    As `kubectl rollout status` has it: until its controller has seen a change, the status is that of before.
+    As in `kubectl rollout status`, the status is stale until the controller has observed the latest generation.
     """
     status = workload.get("status") or {}
     if int(status.get("observedGeneration", 0)) < int(workload["metadata"].get("generation", 0)):
         return False
     if workload["kind"] == "DaemonSet":
-        wanted = int(status.get("desiredNumberScheduled", 0))
+        desired = int(status.get("desiredNumberScheduled", 0))
         counts = ("updatedNumberScheduled", "numberAvailable")
     else:
-        wanted = int(workload["spec"].get("replicas", 1))
+        desired = int(workload["spec"].get("replicas", 1))
         counts = ("updatedReplicas", "availableReplicas")
         if int(status.get("replicas", 0)) > int(status.get("updatedReplicas", 0)):
             return False
-    return min(int(status.get(count, 0)) for count in counts) >= wanted
+    return min(int(status.get(count, 0)) for count in counts) >= desired

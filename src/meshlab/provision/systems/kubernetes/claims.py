@@ -1,4 +1,4 @@
-"""What is proven of Kubernetes on the running cluster, claim by claim."""
+"""The Kubernetes checks that `meshlab verify` runs against a live cluster."""
 
 from __future__ import annotations
 
@@ -20,7 +20,9 @@ _NAMED = 10
 
 def api_servers(context: Context, subject: Subject) -> Iterator[Claim]:
     """The Kubernetes API is ready on every control-plane node."""
-    ready = [m["name"] for m in subject.masters if context.connections.api_ready(m["address"])]
+    ready = [
+        machine["name"] for machine in subject.masters if context.connections.api_ready(machine["address"])
+    ]
     yield Claim(
         "the Kubernetes API is ready on every control-plane node",
         f"ready on {', '.join(ready)}",
@@ -31,22 +33,32 @@ def api_servers(context: Context, subject: Subject) -> Iterator[Claim]:
 def nodes(context: Context, subject: Subject) -> Iterator[Claim]:
     """Every machine is a Ready node with the spec's zone label and Kubernetes version."""
     with kubernetes_errors("reading the nodes"):
-        found = {n["metadata"]["name"]: n for n in context.connections.kubernetes.list("v1", "Node")}
-    ready = [m["name"] for m in subject.machines if m["name"] in found and is_true(found[m["name"]], "Ready")]
+        nodes_by_name = {
+            node["metadata"]["name"]: node for node in context.connections.kubernetes.list("v1", "Node")
+        }
+    ready = [
+        machine["name"]
+        for machine in subject.machines
+        if machine["name"] in nodes_by_name and is_true(nodes_by_name[machine["name"]], "Ready")
+    ]
     yield Claim(
         "every machine is a Ready node",
         f"{len(ready)} of {len(subject.machines)}",
         len(ready) == len(subject.machines),
     )
     zone = "topology.kubernetes.io/zone"
-    right = [m["name"] for m in subject.machines if _label(found.get(m["name"]), zone) == m["place"]]
+    correctly_labelled = [
+        machine["name"]
+        for machine in subject.machines
+        if _label(nodes_by_name.get(machine["name"]), zone) == machine["place"]
+    ]
     yield Claim(
         "every node has the correct zone label",
-        f"{len(right)} of {len(subject.machines)}",
-        len(right) == len(subject.machines),
+        f"{len(correctly_labelled)} of {len(subject.machines)}",
+        len(correctly_labelled) == len(subject.machines),
     )
-    said = {name: node.get("status", {}).get("nodeInfo", {}) for name, node in found.items()}
-    versions = {name: str(info.get("kubeletVersion", "")) for name, info in said.items()}
+    node_info = {name: node.get("status", {}).get("nodeInfo", {}) for name, node in nodes_by_name.items()}
+    versions = {name: str(info.get("kubeletVersion", "")) for name, info in node_info.items()}
     yield versions_claim("node", "Kubernetes", str(subject.parts["kubernetes"]["version"]), versions)
 
 
@@ -96,9 +108,10 @@ def _system_pods_ready(context: Context) -> tuple[str, bool]:
         f"{pod['metadata']['name']} is {phase(pod)}, not Ready{unplaced(pod)}" for pod in unready[:_NAMED]
     ]
     for kind in ("DaemonSet", "Deployment"):
-        late = (one for one in api.list("apps/v1", kind, SYSTEM) if not rolled_out(one))
-        problems += [f"{kind} {one['metadata']['name']} is not rolled out" for one in late]
-    if failing := next((one for one in containers(unready) if one.failure), None):
+        for workload in api.list("apps/v1", kind, SYSTEM):
+            if not rolled_out(workload):
+                problems.append(f"{kind} {workload['metadata']['name']} is not rolled out")
+    if failing := next((container for container in containers(unready) if container.failure), None):
         problems.append(describe(context, failing))
     return "; ".join([f"{len(pods) - len(unready)} of {len(pods)}", *problems]), bool(pods) and not problems
 
@@ -116,7 +129,7 @@ def _if_permitted(check: str, measure: Callable[[], tuple[str, bool]]) -> Claim:
 
 
 def rights() -> set[Right]:
-    """Return the rights that these checks need."""
+    """Return the permissions that these checks need."""
     return on_kubernetes("list", "nodes").union(
         on_kubernetes("get", "leases.coordination.k8s.io", SYSTEM, *_LEADERS),
         on_kubernetes("list", "daemonsets.apps", SYSTEM),

@@ -1,4 +1,4 @@
-"""A node out of service and back in it: nothing new comes, its pods leave in order; then pods may come again."""
+"""Operations that drain, uncordon and delete a Kubernetes Node."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ from meshlab.provision.systems.talos.cluster_operations import patiently
 
 
 class Drain(Operation):
-    """Cordons a node and evicts its pods, as `kubectl drain` does: within their disruption budgets, in their own time.
+    """Cordon a node and evict its pods like `kubectl drain`, respecting disruption budgets and grace periods.
 
-    Those of a DaemonSet, the machine's own and those that have ended stay. A pod that nothing would make anew is gone
-    once it is evicted: somebody must decide on it first. Settings: `node`.
+    DaemonSet pods, static pods and finished pods stay. A pod without a controller would not be recreated, so it
+    stops the step until the user deals with it. Settings: `node`.
     """
 
     name = "kubernetes.drain"
     repeatable = True
 
     def rights(self) -> set[Right]:
-        of_pods = on_kubernetes("list", "pods") | on_kubernetes("create", "pods/eviction")
-        return of_pods | on_kubernetes("get patch", "nodes", "", self.settings["node"])
+        pod_permissions = on_kubernetes("list", "pods") | on_kubernetes("create", "pods/eviction")
+        return pod_permissions | on_kubernetes("get patch", "nodes", "", self.settings["node"])
 
     def probe(self, context: Context) -> Probe:
         with kubernetes_errors(self.step.title):
@@ -35,36 +35,38 @@ class Drain(Operation):
             node = api.find("v1", "Node", str(self.settings["node"]))
             if node is None:
                 return Found({"said": "the node is not in the cluster"})
-        left = self._evictable(context)
+        remaining = self._evictable(context)
         if not node["spec"].get("unschedulable"):
             return Absent("the node is not cordoned")
-        return Absent(f"pods to evict: {', '.join(pod.name for pod in left)}") if left else Found()
+        return Absent(f"pods to evict: {', '.join(pod.name for pod in remaining)}") if remaining else Found()
 
     def perform(self, context: Context) -> Result:
         name = str(self.settings["node"])
         with kubernetes_errors(self.step.title):
             api = context.connections.kubernetes
-            alone = [pod.name for pod in self._evictable(context) if pod.owner is None]
-            if alone:
+            unmanaged = [pod.name for pod in self._evictable(context) if pod.owner is None]
+            if unmanaged:
                 raise StepFailed(
-                    f"{self.step.title}: no controller would recreate these pods: {', '.join(alone)}. Delete them or"
-                    " move them to a Deployment, then resume",
+                    f"{self.step.title}: no controller would recreate these pods: {', '.join(unmanaged)}. Delete them"
+                    " or move them to a Deployment, then resume",
                     "needs-you",
                 )
             api.cordon(name)
 
-        def empty() -> Probe:
+        def evict_remaining() -> Probe:
             with kubernetes_errors(self.step.title):
                 api = context.connections.kubernetes
-                left = self._evictable(context)
-                staying = [pod for pod in left if not pod.get("metadata", "deletionTimestamp")]
-                kept = [pod.name for pod in staying if not _evicted(api, pod.namespace, pod.name)]
-            if kept:
-                return Absent(f"a PodDisruptionBudget blocks eviction of {', '.join(kept)}")
-            return Absent(f"terminating: {', '.join(pod.name for pod in left)}") if left else Found()
+                remaining = self._evictable(context)
+                not_terminating = [pod for pod in remaining if not pod.get("metadata", "deletionTimestamp")]
+                blocked = [pod.name for pod in not_terminating if not _evicted(api, pod.namespace, pod.name)]
+            if blocked:
+                return Absent(f"a PodDisruptionBudget blocks eviction of {', '.join(blocked)}")
+            return (
+                Absent(f"terminating: {', '.join(pod.name for pod in remaining)}") if remaining else Found()
+            )
 
         return context.wait_until(
-            lambda: patiently(empty), context.target.patience.pods_running, self.step.title
+            lambda: patiently(evict_remaining), context.target.patience.pods_running, self.step.title
         )
 
     def _evictable(self, context: Context) -> list[Record]:
@@ -83,7 +85,7 @@ class Drain(Operation):
 
 
 class Uncordon(Operation):
-    """Lets pods come to a node again. Settings: `node`."""
+    """Make a node schedulable again. Settings: `node`."""
 
     name = "kubernetes.uncordon"
     repeatable = True
@@ -103,7 +105,7 @@ class Uncordon(Operation):
 
 
 class Node(Operation):
-    """A machine's node in Kubernetes, which its kubelet makes; only to be taken away. Settings: `node`."""
+    """A machine's Node object. The kubelet registers it, so this operation only deletes. Settings: `node`."""
 
     name = "kubernetes.node"
 
@@ -112,8 +114,8 @@ class Node(Operation):
 
     def probe(self, context: Context) -> Probe:
         with kubernetes_errors(self.step.title):
-            found = context.connections.kubernetes.find("v1", "Node", str(self.settings["node"]))
-        return Found() if found is not None else Absent()
+            node = context.connections.kubernetes.find("v1", "Node", str(self.settings["node"]))
+        return Found() if node is not None else Absent()
 
     def perform(self, context: Context) -> Result:
         raise StepFailed(f"{self.step.title}: only the kubelet can register a Node")
@@ -125,7 +127,7 @@ class Node(Operation):
 
 
 def _evicted(api: Any, namespace: str, pod: str) -> bool:
-    """Asks a pod to go; says whether it may."""
+    """Request a pod's eviction. Return False if a disruption budget blocks it."""
     from meshlab.live.kubernetes import KubernetesError
 
     try:

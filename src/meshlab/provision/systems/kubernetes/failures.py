@@ -69,7 +69,7 @@ def containers(pods: Iterable[Pod]) -> Iterator[ContainerState]:
         status = pod.get("status") or {}
         if "deletionTimestamp" not in pod["metadata"] and status.get("phase") not in ("Succeeded", "Failed"):
             for key in ("initContainerStatuses", "containerStatuses"):
-                yield from (ContainerState(pod, one) for one in status.get(key) or ())
+                yield from (ContainerState(pod, entry) for entry in status.get(key) or ())
 
 
 @dataclass
@@ -93,32 +93,32 @@ class FailureWatch:
         self._history: dict[tuple[str, str, str], _History] = {}
 
     def stuck(self, pods: Iterable[Pod], now: float) -> list[ContainerState]:
-        """Record a listing taken at `now` (monotonic seconds), and return the containers to give up on."""
+        """Record a listing taken at `now` (monotonic seconds), and return the containers that are stuck."""
         return [container for container in containers(pods) if self._is_stuck(container, now)]
 
     def _is_stuck(self, container: ContainerState, now: float) -> bool:
         metadata = container.pod["metadata"]
         restarts = container.restarts
         key = metadata["name"], metadata.get("uid", ""), container.name
-        seen = self._history.setdefault(key, _History(restarts, restarts, inherited=True))
-        restarted = restarts > seen.restarts
-        seen.restarts = restarts
+        history = self._history.setdefault(key, _History(restarts, restarts, inherited=True))
+        restarted = restarts > history.restarts
+        history.restarts = restarts
         if restarted or container.failure not in _BACKOFF:
-            seen.inherited = False
+            history.inherited = False
         if restarted or not container.status.get("ready"):
-            seen.ready_since = None
-        elif seen.ready_since is None:
-            seen.ready_since = now
-        elif now - seen.ready_since >= self._grace_s:
-            seen.failing_since = None
-            seen.first_restarts = restarts
+            history.ready_since = None
+        elif history.ready_since is None:
+            history.ready_since = now
+        elif now - history.ready_since >= self._grace_s:
+            history.failing_since = None
+            history.first_restarts = restarts
         # A container that runs for ten minutes before each crash is restarted without any back-off.
-        looping = restarted and restarts - seen.first_restarts > 1 and not container.status.get("ready")
-        if seen.failing_since is None and (container.failure or restarted):
-            seen.failing_since = now
-        if seen.failing_since is None or not (container.failure or looping):
+        looping = restarted and restarts - history.first_restarts > 1 and not container.status.get("ready")
+        if history.failing_since is None and (container.failure or restarted):
+            history.failing_since = now
+        if history.failing_since is None or not (container.failure or looping):
             return False
-        return now - seen.failing_since >= self._grace_s + (MAX_BACKOFF_S if seen.inherited else 0.0)
+        return now - history.failing_since >= self._grace_s + (MAX_BACKOFF_S if history.inherited else 0.0)
 
 
 def container_log(context: Context, container: ContainerState) -> str:
@@ -143,11 +143,15 @@ def describe(
             return f"{subject} cannot start ({reason}): {message}"
         image = container.status.get("image", "its image")
         return f"{subject} cannot pull {image} ({reason}): {message}. {_PULL_HINT}"
-    ended = container.terminated or (container.status.get("lastState") or {}).get("terminated") or {}
-    how = f", last exit code {int(ended['exitCode'])} ({ended.get('reason', 'Error')})" if ended else ""
-    headline = f"{subject} keeps crashing: {container.restarts} restarts{how}"
+    termination = container.terminated or (container.status.get("lastState") or {}).get("terminated") or {}
+    exit_detail = (
+        f", last exit code {int(termination['exitCode'])} ({termination.get('reason', 'Error')})"
+        if termination
+        else ""
+    )
+    headline = f"{subject} keeps crashing: {container.restarts} restarts{exit_detail}"
     try:
-        text = log(context, container).strip() or ended.get("message", "")
+        text = log(context, container).strip() or termination.get("message", "")
     except LiveError as error:
         return f"{headline}; its log could not be read: {redacted(context, str(error))}"
     lines = [line[:_LINE_LENGTH] for line in redacted(context, text).splitlines() if line.strip()]
@@ -165,7 +169,7 @@ def _excerpt(lines: list[str]) -> list[str]:
 
 
 def reading_pods(namespace: str) -> set[Right]:
-    """Return the rights to find and describe the failing containers of a namespace."""
+    """Return the permissions needed to find and describe the failing containers of a namespace."""
     return on_kubernetes("list", "pods", namespace) | on_kubernetes("get", "pods/log", namespace)
 
 
@@ -179,21 +183,23 @@ def wait_for_pods(
     log: Callable[[Context, ContainerState], str] = container_log,
     tolerated: int = 0,
 ) -> Result:
-    """Wait like `Context.wait_until`, but fail once more than `tolerated` containers of `pods` are stuck.
+    """Wait like `OperationContext.wait_until`, but fail if over `tolerated` containers of `pods` are stuck.
 
     The grace period is the target's ``patience.retries``. Pods that cannot be listed do not end the wait.
     """
     grace_s = context.target.patience.retries
     watch = FailureWatch(grace_s)
-    looked = time.monotonic()
+    last_listed_at = time.monotonic()
 
-    def watched() -> Probe:
-        nonlocal looked
+    def check_and_watch_pods() -> Probe:
+        nonlocal last_listed_at
         probe = look()
         now = time.monotonic()
-        if (isinstance(probe, Found) and not probe.differs) or now - looked < grace_s / _LOOKS_PER_GRACE:
+        if (
+            isinstance(probe, Found) and not probe.differs
+        ) or now - last_listed_at < grace_s / _LOOKS_PER_GRACE:
             return probe
-        looked = now
+        last_listed_at = now
         try:
             stuck = watch.stuck(pods(), now)
         except LiveError:
@@ -202,7 +208,7 @@ def wait_for_pods(
             raise StepFailed(f"{what}: {describe(context, stuck[0], log)}")
         return probe
 
-    return context.wait_until(watched, deadline_s, what)
+    return context.wait_until(check_and_watch_pods, deadline_s, what)
 
 
 class WaitsOnPods(Operation):

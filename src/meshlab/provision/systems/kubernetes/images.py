@@ -43,11 +43,11 @@ def required_images(draft: Draft) -> dict[str, list[Machine]]:
     """Return the images that a bring-up pulls, each with the machines that may run it."""
     topology = draft.topology
     versions = draft.topology.versions
-    found: dict[str, list[Machine]] = {}
+    machines_by_image: dict[str, list[Machine]] = {}
 
     def add(image: str, machines: Iterable[Machine]) -> None:
         for machine in machines:
-            found.setdefault(image, []).append(machine)
+            machines_by_image.setdefault(image, []).append(machine)
 
     for workload in topology.workloads:
         programs = chains.CHAINS[workload.role].programs if workload.role in chains.CHAINS else ()
@@ -55,8 +55,8 @@ def required_images(draft: Draft) -> dict[str, list[Machine]]:
             add(image, map(topology.machine, workload.machines))
     if draft.mode == "direct":
         cloud = {machine.name for machine in draft.cloud}
-        racks = (machine for machine in topology.machines if machine.name not in cloud)
-        add(f"ghcr.io/siderolabs/installer:{versions.talos}", racks)
+        on_premises = (machine for machine in topology.machines if machine.name not in cloud)
+        add(f"ghcr.io/siderolabs/installer:{versions.talos}", on_premises)
     for repository in ("ghcr.io/siderolabs/kubelet", "registry.k8s.io/kube-proxy"):
         add(f"{repository}:{versions.kubernetes}", topology.machines)
     for component in ("apiserver", "controller-manager", "scheduler"):
@@ -69,7 +69,7 @@ def required_images(draft: Draft) -> dict[str, list[Machine]]:
             add(f"{repository}:{tag}", topology.machines)
     if draft.target.real:
         add(probe.IMAGE, topology.machines)
-    return found
+    return machines_by_image
 
 
 def image_checks(context: Context, draft: Draft) -> list[CheckResult]:
@@ -129,7 +129,7 @@ def _check(
             return None
         if reference.local and not _offline(target):
             raise RegistryError("unavailable", "a loopback address means the node itself, not this machine")
-        built = architectures(
+        available = architectures(
             reference, logins.get(reference.host), timeout_s=min(10.0, target.patience.call)
         )
     except RegistryError as error:
@@ -137,14 +137,14 @@ def _check(
         return CheckResult(
             check, "unknown" if error.kind == "unavailable" else "fail", detail, _FIXES[error.kind]
         )
-    detail = f"{image} is available for {', '.join(sorted(built)) or 'no Linux platform'}"
+    detail = f"{image} is available for {', '.join(sorted(available)) or 'no Linux platform'}"
     for machine in machines:
-        known = _architecture(machine)
-        if (needed := known or "amd64") not in built:
-            detail += f", but {machine.name} is {known or 'assumed to be amd64'}"
-            label = "" if known else f", or set the label {_ARCHITECTURE} on {machine.name} in the spec"
+        declared = _architecture(machine)
+        if (needed := declared or "amd64") not in available:
+            detail += f", but {machine.name} is {declared or 'assumed to be amd64'}"
+            label = "" if declared else f", or set the label {_ARCHITECTURE} on {machine.name} in the spec"
             return CheckResult(check, "fail", detail, f"push a linux/{needed} build{label}")
-    if "arm64" not in built and not all(map(_architecture, machines)):
+    if "arm64" not in available and not all(map(_architecture, machines)):
         detail += " (unlabelled machines are assumed to be amd64)"
     return CheckResult(check, "pass", detail)
 

@@ -1,4 +1,4 @@
-"""What Kubernetes made on AWS, removed before the network is."""
+"""Delete LoadBalancer Services, and with them their AWS load balancers, before the VPC is deleted."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from meshlab.provision.systems.permissions import Right, on_kubernetes
 
 
 class LoadBalancers(Operation):
-    """Services of type LoadBalancer: what AWS made for them would keep our VPC from going."""
+    """The Services of type LoadBalancer, whose AWS resources would block deleting the VPC."""
 
     name = "kubernetes.load-balancers"
     repeatable = True
@@ -21,9 +21,11 @@ class LoadBalancers(Operation):
         return on_kubernetes("list delete", "services")
 
     def probe(self, context: Context) -> Probe:
-        found = self._services(context)
-        names = [f"{s['metadata']['namespace']}/{s['metadata']['name']}" for s in found]
-        return Found({"services": names}) if found else Absent("no LoadBalancer Services, or the API is down")
+        services = self._services(context)
+        names = [f"{service['metadata']['namespace']}/{service['metadata']['name']}" for service in services]
+        return (
+            Found({"services": names}) if services else Absent("no LoadBalancer Services, or the API is down")
+        )
 
     def perform(self, context: Context) -> Result:
         return {}
@@ -33,11 +35,11 @@ class LoadBalancers(Operation):
             with kubernetes_errors(self.step.title):
                 context.connections.kubernetes.remove(service)
 
-        def gone() -> Probe:
-            left = self._services(context)
-            return Absent(f"{len(left)} LoadBalancer Services remain") if left else Found()
+        def check_deleted() -> Probe:
+            remaining = self._services(context)
+            return Absent(f"{len(remaining)} LoadBalancer Services remain") if remaining else Found()
 
-        return context.wait_until(gone, context.target.patience.deletion, self.step.title)
+        return context.wait_until(check_deleted, context.target.patience.deletion, self.step.title)
 
     @staticmethod
     def _services(context: Context) -> list[dict[str, Any]]:
@@ -51,9 +53,9 @@ class LoadBalancers(Operation):
         except KubernetesError as error:
             if error.status == 403:
                 raise StepFailed(f"listing LoadBalancer Services: {error}") from None
-            # No API: nobody can make or remove them; the proof at the end finds what they left.
+            # Nothing can be deleted while the API is down. The final check of `destroy` reports any leftovers.
             return []
-        return [s for s in services if s.get("spec", {}).get("type") == "LoadBalancer"]
+        return [service for service in services if service.get("spec", {}).get("type") == "LoadBalancer"]
 
 
 OPERATIONS = (LoadBalancers,)

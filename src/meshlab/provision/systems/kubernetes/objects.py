@@ -1,4 +1,4 @@
-"""Objects applied to the cluster, and where what is there differs from them."""
+"""Apply Kubernetes manifests, and compare them with the live objects."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ from meshlab.provision.systems.talos.cluster_operations import patiently
 
 _CONTENT = ("data", "stringData")
 _FREE = re.compile(r"^(data|stringData)\.|\.(env\[\d+\]\.value|args\[\d+\]|command\[\d+\])$")
-"""Where people put whatever they like, passwords too: what is there is never shown, what a manifest says is."""
+"""Fields that may contain passwords. A diff masks their live values."""
 _NOT_TAKEN_UP = "the controller has not observed the latest generation yet"
 APPLYING = "get patch create"
-"""The verbs of a look and a server-side apply: that is a patch, and takes `create` too where it makes the object."""
+"""RBAC verbs to read and apply an object. Server-side apply is a patch that also needs `create` for new objects."""
 _WRITTEN = {
     "apiVersion": "v1",
     "kind": "ConfigMap",
@@ -34,9 +34,9 @@ _WRITTEN = {
 
 
 class Apply(Operation):
-    """One object, by server-side apply: what the manifest says is so, what it does not say is left alone.
+    """Apply one object with server-side apply, leaving fields that the manifest omits unchanged.
 
-    Of a StatefulSet that rolls, no pod stays as it was for not being Ready.
+    In a rolling update of a StatefulSet, unready pods that are stuck on the old template are recreated.
     """
 
     name = "kubernetes.apply"
@@ -44,10 +44,10 @@ class Apply(Operation):
     marks_resources = True
 
     def rights(self) -> set[Right]:
-        wanted = self.settings["manifest"]
+        desired = self.settings["manifest"]
         if self.step.intent == "remove":
-            return on_object("get delete", wanted)
-        return on_object(APPLYING, wanted) | _beside(wanted)
+            return on_object("get delete", desired)
+        return on_object(APPLYING, desired) | _beside(desired)
 
     def manifest(self, context: Context) -> dict[str, Any]:
         return dict(self.settings["manifest"])
@@ -56,19 +56,19 @@ class Apply(Operation):
         return existing_object(context, self.step.id, self.manifest(context))
 
     def probe(self, context: Context) -> Probe:
-        wanted = self.manifest(context)
+        desired = self.manifest(context)
         with kubernetes_errors(self.step.title):
-            there = context.connections.kubernetes.read(wanted)
-        if there is None or there.get("metadata", {}).get("deletionTimestamp"):
+            live = context.connections.kubernetes.read(desired)
+        if live is None or live.get("metadata", {}).get("deletionTimestamp"):
             return Absent()
-        edits = _with_author(tuple(differences(wanted, there)), there) or self._not_followed(context, there)
-        if fixed := [edit for edit in edits if edit.place.startswith("spec.volumeClaimTemplates")]:
+        edits = _with_author(tuple(differences(desired, live)), live) or self._not_followed(context, live)
+        if immutable := [edit for edit in edits if edit.place.startswith("spec.volumeClaimTemplates")]:
             raise StepFailed(
-                f"{self.step.title}: {fixed[0]}. A StatefulSet's volumeClaimTemplates are immutable, so nothing was"
+                f"{self.step.title}: {immutable[0]}. A StatefulSet's volumeClaimTemplates are immutable, so nothing was"
                 " changed: restore the original sizes in the spec",
                 "needs-you",
             )
-        return Found({"name": wanted["metadata"]["name"]}, edits)
+        return Found({"name": desired["metadata"]["name"]}, edits)
 
     def _not_followed(self, context: Context, there: Mapping[str, Any]) -> tuple[Edit, ...]:
         if not rolls(there):
@@ -77,50 +77,54 @@ class Apply(Operation):
             return (Edit("status.observedGeneration", words=_NOT_TAKEN_UP),)
         with kubernetes_errors(self.step.title):
             pods = left_behind(context.connections.kubernetes, there)
-        why = "is not Ready and is stuck on an old pod template; it will be recreated"
-        return tuple(Edit(f"pod {pod}", words=f"{pod} {why}") for pod in pods)
+        reason = "is not Ready and is stuck on an old pod template; it will be recreated"
+        return tuple(Edit(f"pod {pod}", words=f"{pod} {reason}") for pod in pods)
 
     def perform(self, context: Context) -> Result:
-        wanted = self.manifest(context)
+        desired = self.manifest(context)
         with kubernetes_errors(self.step.title):
-            there = apply_owned(context, wanted)
-        if rolls(there):
-            self._follow(context, wanted)
-        return {"name": wanted["metadata"]["name"]}
+            live = apply_owned(context, desired)
+        if rolls(live):
+            self._follow(context, desired)
+        return {"name": desired["metadata"]["name"]}
 
     def _follow(self, context: Context, wanted: Mapping[str, Any]) -> None:
-        """Ends the pods that the controller leaves behind, in their own time; it makes them anew."""
+        """Gracefully delete the pods that are stuck on an old template, so that the controller recreates them."""
         api = context.connections.kubernetes
         namespace = wanted["metadata"]["namespace"]
 
-        def ended() -> Probe:
+        def delete_stuck_pods() -> Probe:
             with kubernetes_errors(self.step.title):
-                there = api.get(wanted["apiVersion"], wanted["kind"], wanted["metadata"]["name"], namespace)
-                if not taken_up(there):
+                live = api.get(wanted["apiVersion"], wanted["kind"], wanted["metadata"]["name"], namespace)
+                if not taken_up(live):
                     return Absent(_NOT_TAKEN_UP)
-                for pod in left_behind(api, there):
+                for pod in left_behind(api, live):
                     api.delete("v1", "Pod", pod, namespace)
             return Found()
 
-        context.wait_until(lambda: patiently(ended), context.target.patience.pods_running, self.step.title)
+        context.wait_until(
+            lambda: patiently(delete_stuck_pods), context.target.patience.pods_running, self.step.title
+        )
 
     def undo(self, context: Context) -> Result:
-        wanted = self.manifest(context)
+        desired = self.manifest(context)
 
-        def gone() -> Probe:
+        def check_deleted() -> Probe:
             with kubernetes_errors(self.step.title):
-                there = context.connections.kubernetes.read(wanted)
-            return Absent("the object is not deleted yet") if there is not None else Found()
+                live = context.connections.kubernetes.read(desired)
+            return Absent("the object is not deleted yet") if live is not None else Found()
 
         with kubernetes_errors(self.step.title):
-            context.connections.kubernetes.remove(wanted)
-        return context.wait_until(gone, context.target.patience.deletion, self.step.title)
+            context.connections.kubernetes.remove(desired)
+        return context.wait_until(check_deleted, context.target.patience.deletion, self.step.title)
 
 
 def _with_author(edits: tuple[Edit, ...], there: Mapping[str, Any]) -> tuple[Edit, ...]:
-    """Says with the last difference which program has written the object after us, and when, as the API keeps that."""
-    writers = [one for one in there["metadata"].get("managedFields", ()) if not one.get("subresource")]
-    last = max(writers, key=lambda one: (one.get("time", ""), one["manager"] != "meshlab"), default=None)
+    """Append the latest field manager and its write time to the last diff, unless that manager is meshlab."""
+    writers = [entry for entry in there["metadata"].get("managedFields", ()) if not entry.get("subresource")]
+    last = max(
+        writers, key=lambda entry: (entry.get("time", ""), entry["manager"] != "meshlab"), default=None
+    )
     if not edits or last is None or last["manager"] == "meshlab":
         return edits
     return (
@@ -130,25 +134,26 @@ def _with_author(edits: tuple[Edit, ...], there: Mapping[str, Any]) -> tuple[Edi
 
 
 def _beside(wanted: Mapping[str, Any]) -> set[Right]:
-    """Gives the rights that an object takes beside those on itself.
+    """Return the permissions that applying an object needs beyond `APPLY_VERBS`.
 
-    Nobody gives rights that he has not, unless he may `escalate` or `bind` (Kubernetes, "Using RBAC Authorization").
+    Granting permissions that the caller lacks requires `escalate` or `bind` (Kubernetes, "Using RBAC
+    Authorization").
     """
-    own = wanted["metadata"]
+    metadata = wanted["metadata"]
     kind = wanted["kind"]
-    namespace = own.get("namespace", "")
+    namespace = metadata.get("namespace", "")
     if kind in ("Role", "ClusterRole"):
         return on_object("escalate", wanted)
     if role := wanted.get("roleRef"):
         return on_kubernetes("bind", resource_of(role["kind"], role["apiGroup"]), namespace, role["name"])
     if kind == "StatefulSet" and wanted["spec"].get("updateStrategy", {}).get("type") != "OnDelete":
-        pods = [f"{own['name']}-{number}" for number in range(wanted["spec"]["replicas"])]
+        pods = [f"{metadata['name']}-{number}" for number in range(wanted["spec"]["replicas"])]
         return on_kubernetes("list", "pods", namespace) | on_kubernetes("delete", "pods", namespace, *pods)
     return set()
 
 
 def differences(wanted: Mapping[str, Any], there: Mapping[str, Any]) -> Iterator[Edit]:
-    """Gives where a live object does not carry what a manifest says; what the server added does not matter."""
+    """Yield the fields in which a live object differs from a manifest, ignoring fields that the server added."""
     for key, value in wanted.items():
         if key not in ("apiVersion", "kind"):
             secret = wanted.get("kind") == "Secret" and key in _CONTENT
@@ -157,7 +162,7 @@ def differences(wanted: Mapping[str, Any], there: Mapping[str, Any]) -> Iterator
 
 def _differences(wanted: Any, there: Any, path: str, *, secret: bool) -> Iterator[Edit]:
     if there is None:
-        if wanted not in (None, "", [], {}, False, 0):  # an empty value and none are the same to the server
+        if wanted not in (None, "", [], {}, False, 0):  # the server omits empty values
             yield Edit(path, None, _hidden(wanted) if secret else wanted)
     elif isinstance(wanted, Mapping) and isinstance(there, Mapping):
         for key, value in wanted.items():
@@ -167,19 +172,19 @@ def _differences(wanted: Any, there: Any, path: str, *, secret: bool) -> Iterato
             entries = f"{len(there)} entries", f"{len(wanted)} entries"
             yield Edit(path, *entries, words=f"{path} has {entries[0]}, not {len(wanted)}")
             return
-        for number, (mine, theirs) in enumerate(zip(wanted, there, strict=True)):
-            yield from _differences(mine, theirs, f"{path}[{number}]", secret=secret)
+        for number, (desired_item, live_item) in enumerate(zip(wanted, there, strict=True)):
+            yield from _differences(desired_item, live_item, f"{path}[{number}]", secret=secret)
     elif wanted != there and _FREE.search(path):
-        now = _hidden(wanted) if secret else _new(wanted, str(there))
-        yield Edit(path, _hidden(there), now, words=f"{path} differs")
+        new_value = _hidden(wanted) if secret else _new(wanted, str(there))
+        yield Edit(path, _hidden(there), new_value, words=f"{path} differs")
     elif wanted != there and (quantity(wanted) is None or quantity(wanted) != quantity(there)):
         yield Edit(path, _hidden(there) if isinstance(there, (Mapping, list)) else there, wanted)
 
 
 def _new(wanted: str, there: str) -> str | None:
-    """Gives of a longer text the lines that are not there yet."""
-    known = there.splitlines() if "\n" in wanted else ()
-    return "\n".join(line for line in wanted.splitlines() if line not in known) or None
+    """Return the lines of `desired` that `live` lacks. A single-line value is returned as it is."""
+    live_lines = there.splitlines() if "\n" in wanted else ()
+    return "\n".join(line for line in wanted.splitlines() if line not in live_lines) or None
 
 
 def _hidden(value: Any) -> Secret[str]:
@@ -187,7 +192,7 @@ def _hidden(value: Any) -> Secret[str]:
 
 
 class Writes(Operation):
-    """An object is written and taken away again: reads go on where etcd is full or has lost its quorum."""
+    """Write and delete a test object. Reads can still succeed when etcd is full or has lost quorum."""
 
     name = "kubernetes.writes"
     repeatable = True

@@ -19,14 +19,14 @@ if TYPE_CHECKING:
 
 def existing_object(context: Context, step: str, manifest: Mapping[str, Any]) -> list[LiveResource]:
     """Return the object that a step's manifest names, if it exists."""
-    named = manifest["metadata"]
-    path = "/".join(filter(None, (named.get("namespace"), named["name"])))
+    desired_metadata = manifest["metadata"]
+    path = "/".join(filter(None, (desired_metadata.get("namespace"), desired_metadata["name"])))
     description = f"Kubernetes {manifest['kind']} {path}"
     with kubernetes_errors(f"reading {description}"):
-        found = context.connections.kubernetes.read(manifest)
-    if found is None:
+        live = context.connections.kubernetes.read(manifest)
+    if live is None:
         return []
-    metadata = found["metadata"]
+    metadata = live["metadata"]
     ownership = context.ownership
     owner = (metadata.get("annotations") or {}).get(OWNER_ANNOTATION, "")
     # The server lists no manager that owns no field, as for a ServiceAccount or after `kubectl replace`.

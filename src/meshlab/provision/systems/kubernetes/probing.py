@@ -40,7 +40,7 @@ def placement(topology: Topology) -> dict[str, list[str]]:
 
 
 def rights(pods: Placement) -> set[Right]:
-    """Return the rights to run these probe pods."""
+    """Return the permissions needed to run these probe pods."""
     return on_kubernetes("create patch delete", "pods", probe.NAMESPACE, *pods).union(
         reading_pods(probe.NAMESPACE),
         into_pods("exec", probe.NAMESPACE, pods),
@@ -49,7 +49,7 @@ def rights(pods: Placement) -> set[Right]:
 
 
 def not_run(reason: str) -> list[Claim]:
-    """Return the probe checks as not run."""
+    """Return a skipped result for each probe check."""
     return [Claim.skipped(check, reason) for check in (SCHEDULED, RESOLVES, REACHES)]
 
 
@@ -65,25 +65,27 @@ def remove_probes(context: Context, pods: Placement) -> None:
     """Delete the probe pods. Their names are fixed, so this also finds those of a runner that crashed."""
     from meshlab.live.kubernetes import KubernetesError
 
-    def gone() -> Probe:
+    def delete_pods() -> Probe:
         with kubernetes_errors("deleting the probe pods"):
             try:
-                left = _listed(context, pods)
+                remaining = _listed(context, pods)
             except KubernetesError as error:
                 if error.status != 403:
                     raise
-                left = {}  # Without this right, none was created.
-            for name in left:
+                remaining = {}  # Without this permission, none was created.
+            for name in remaining:
                 # They hold no state, and a graceful deletion would hang on an unreachable node.
                 context.connections.kubernetes.delete("v1", "Pod", name, probe.NAMESPACE, grace_s=0)
         return Found()
 
-    context.wait_until(lambda: patiently(gone), context.target.patience.retries, "deleting the probe pods")
+    context.wait_until(
+        lambda: patiently(delete_pods), context.target.patience.retries, "deleting the probe pods"
+    )
 
 
 def _listed(context: Context, pods: Placement) -> dict[str, Pod]:
-    found = context.connections.kubernetes.list("v1", "Pod", probe.NAMESPACE, labels=probe.LABEL)
-    return {pod["metadata"]["name"]: pod for pod in found if pod["metadata"]["name"] in pods}
+    labelled = context.connections.kubernetes.list("v1", "Pod", probe.NAMESPACE, labels=probe.LABEL)
+    return {pod["metadata"]["name"]: pod for pod in labelled if pod["metadata"]["name"] in pods}
 
 
 def _checks(context: Context, pods: Placement) -> Iterator[Claim]:
@@ -100,12 +102,17 @@ def _checks(context: Context, pods: Placement) -> Iterator[Claim]:
         yield Claim(SCHEDULED, str(error), False)
         yield from not_run("the probe pods did not start")[1:]
         return
-    node = {name: str(pod["spec"]["nodeName"]) for name, pod in running.items()}
-    yield Claim(SCHEDULED, f"running on {', '.join(node.values())}", True)
-    yield _executed(context, RESOLVES, {f"from {node[name]}": (name, probe.RESOLVE) for name in running})
+    node_by_pod = {name: str(pod["spec"]["nodeName"]) for name, pod in running.items()}
+    yield Claim(SCHEDULED, f"running on {', '.join(node_by_pod.values())}", True)
+    yield _executed(
+        context, RESOLVES, {f"from {node_by_pod[name]}": (name, probe.RESOLVE) for name in running}
+    )
     paths = {
-        f"{node[one]} to {node[other]}": (one, probe.download(running[other]["status"]["podIP"]))
-        for one, other in permutations(running, 2)
+        f"{node_by_pod[source]} to {node_by_pod[destination]}": (
+            source,
+            probe.download(running[destination]["status"]["podIP"]),
+        )
+        for source, destination in permutations(running, 2)
     }
     yield _executed(context, REACHES, paths) if paths else Claim.skipped(REACHES, "the cluster has one node")
 
@@ -114,22 +121,28 @@ def _start(context: Context, pods: Placement) -> dict[str, Pod]:
     """Return the pods once they run. A `KubernetesError` means that RBAC or admission control refused them."""
     from meshlab.live.kubernetes import KubernetesError
 
-    def running() -> Probe:
+    def ensure_running() -> Probe:
         try:
-            found = _listed(context, pods)
-            for name in sorted(pods.keys() - found.keys()):
+            existing = _listed(context, pods)
+            for name in sorted(pods.keys() - existing.keys()):
                 _require_unused(context, name)
                 context.connections.kubernetes.apply(probe.pod(name, _schedulable(context, pods[name])))
         except KubernetesError as error:
             if unanswered(error.status):
                 return Absent(str(error))
             raise
-        late = [name for name in pods if not is_true(found.get(name, {}), "Ready")]
-        states = (f"{name} is {phase(found[name])}{unplaced(found[name])}" for name in late if name in found)
-        return Absent("; ".join(states)) if late else Found(found)
+        unready = [name for name in pods if not is_true(existing.get(name, {}), "Ready")]
+        states = (
+            f"{name} is {phase(existing[name])}{unplaced(existing[name])}"
+            for name in unready
+            if name in existing
+        )
+        return Absent("; ".join(states)) if unready else Found(existing)
 
     deadline_s = context.target.patience.pods_running
-    return wait_for_pods(context, running, deadline_s, "probe pods", lambda: _listed(context, pods).values())
+    return wait_for_pods(
+        context, ensure_running, deadline_s, "probe pods", lambda: _listed(context, pods).values()
+    )
 
 
 def _require_unused(context: Context, name: str) -> None:
@@ -177,15 +190,21 @@ def _executed(context: Context, check: str, commands: Mapping[str, tuple[str, Se
 def _network_policies(context: Context, check: str) -> str:
     """Return the names of the policies that may block a check's traffic."""
     try:
-        found = context.connections.kubernetes.list("networking.k8s.io/v1", "NetworkPolicy", probe.NAMESPACE)
+        policies = context.connections.kubernetes.list(
+            "networking.k8s.io/v1", "NetworkPolicy", probe.NAMESPACE
+        )
     except LiveError:
         return ""
-    return ", ".join(isolating_policies(found, check))
+    return ", ".join(isolating_policies(policies, check))
 
 
 def isolating_policies(policies: Sequence[Mapping[str, Any]], check: str) -> list[str]:
     """Name the namespace-wide policies that restrict a check. One empty rule in any of them allows all traffic."""
-    specs = {one["metadata"]["name"]: one["spec"] for one in policies if not one["spec"].get("podSelector")}
+    specs = {
+        policy["metadata"]["name"]: policy["spec"]
+        for policy in policies
+        if not policy["spec"].get("podSelector")
+    }
     names: set[str] = set()
     for direction in ("Egress",) if check == RESOLVES else ("Egress", "Ingress"):
         rules = {

@@ -36,8 +36,8 @@ class MachineReady(Waiting):
     def look(self, context: Context) -> Probe:
         address = str(self.settings["address"])
         with talos_errors(self.step.title), context.connections.talos(address, timeout_s=LOOK_S) as client:
-            booted = client.boot_id()
-            machine = next((one.data for one in client.list(MACHINE_STATUS)), None)
+            current_boot_id = client.boot_id()
+            machine = next((entry.data for entry in client.list(MACHINE_STATUS)), None)
         if machine is None or machine["stage"] != "running":
             return Absent(f"the machine's stage is {machine['stage'] if machine else 'unknown'}")
         if self.settings.get("control_plane") and self._etcd_is_full(context):
@@ -47,7 +47,8 @@ class MachineReady(Waiting):
             raise StepFailed(f"{_READ_ONLY}: use --defragment, or reboot one machine per run", "needs-you")
         if not machine["status"]["ready"]:
             unmet = (
-                f"{one['name']}: {one['reason']}" for one in machine["status"].get("unmetConditions") or ()
+                f"{entry['name']}: {entry['reason']}"
+                for entry in machine["status"].get("unmetConditions") or ()
             )
             return Absent(f"the machine is not ready ({'; '.join(unmet)})")
         if "node" not in self.settings:
@@ -55,11 +56,11 @@ class MachineReady(Waiting):
         node = node_of(read_kinds(context, self.step.title, "Node"), self.settings["node"], address)
         if node is None:
             return Absent("the Node is not registered")
-        if boot_id(node) != booted:
+        if boot_id(node) != current_boot_id:
             return Absent("the kubelet has not reported since the reboot")
         if node.health.state != "up":
             return Absent(f"the Node is not Ready: {node.health.message or node.health.reason}")
-        return Found({"boot_id": booted})
+        return Found({"boot_id": current_boot_id})
 
     def _etcd_is_full(self, context: Context) -> bool:
         from meshlab.live.talos.errors import TalosError
@@ -127,8 +128,8 @@ class WorkloadsRecovered(_WorkloadCheck):
             return Found({"unverified": True, "said": f"not verified: {_READ_ONLY}"})
         baseline = Baseline(**context.result(self.settings["baseline"])["baseline"])
         snapshot, nodes = self.read(context)
-        if gone := sorted(baseline.boot_ids.keys() - {node.name for node in nodes}):
-            return Absent(f"nodes not registered: {listed(gone)}")
+        if unregistered := sorted(baseline.boot_ids.keys() - {node.name for node in nodes}):
+            return Absent(f"nodes not registered: {listed(unregistered)}")
         missing = baseline.missing(snapshot, nodes)
         if not missing:
             return Found({"workloads": len(baseline.ready)})

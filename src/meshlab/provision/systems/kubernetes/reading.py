@@ -40,7 +40,7 @@ def read_kinds(context: Context, what: str, *kinds: str, namespace: str = "", no
 
 
 def rights_to_read(*kinds: str) -> set[Right]:
-    """Return the rights that `read_kinds` needs."""
+    """Return the permissions that `read_kinds` needs."""
     return {Right("kubernetes", "list", resource_of(kind, KUBERNETES_KINDS[kind].group)) for kind in kinds}
 
 
@@ -49,7 +49,7 @@ def node_of(snapshot: Snapshot, name: str, address: str = "") -> Record | None:
     if named := snapshot.find("Node", "", name):
         return named
     for node in snapshot.of("Node"):
-        if any(one.get("address") == address for one in node.status.get("addresses") or ()):
+        if any(entry.get("address") == address for entry in node.status.get("addresses") or ()):
             return node
     return None
 

@@ -1,6 +1,6 @@
-"""The pods of Kubernetes itself start anew where they know an authority that is no more.
+"""Restart the kube-system pods after the Kubernetes CA is rotated.
 
-A pod reads the authority of the API as it starts, and speaks with nobody that another one vouches for.
+A pod reads the CA only at startup, so it rejects an API server certificate that a new CA has signed.
 """
 
 from __future__ import annotations
@@ -20,21 +20,21 @@ from meshlab.provision.systems.talos.cluster_operations import patiently
 NAMESPACE = "kube-system"
 _KINDS = ("DaemonSet", "Deployment")
 _MARK = "meshlab/authority"
-"""An annotation of a pod template: the print of the authority that its pods have read."""
+"""The pod template annotation that records the fingerprint of the CA that its pods started with."""
 
 
 class SystemPods(WaitsOnPods):
-    """Every DaemonSet and Deployment of Kubernetes itself has pods that know the present authority of the API.
+    """Roll every DaemonSet and Deployment in kube-system so that its pods trust the current CA.
 
-    That is the strongbox'; where Omni has it, the one that pods are told after `Told`.
+    The CA comes from the secret store. With Omni it comes from kube-root-ca.crt, after `WaitForOldCaRemoval`.
     """
 
     name = "kubernetes.system-pods"
     repeatable = True
 
     def rights(self) -> set[Right]:
-        told = on_kubernetes("get", "configmaps", NAMESPACE, "kube-root-ca.crt")
-        return told.union(
+        configmap_permissions = on_kubernetes("get", "configmaps", NAMESPACE, "kube-root-ca.crt")
+        return configmap_permissions.union(
             super().rights(),
             *(on_kubernetes("list patch", resource_of(kind, "apps"), NAMESPACE) for kind in _KINDS),
         )
@@ -47,45 +47,47 @@ class SystemPods(WaitsOnPods):
 
         if TALOS_SECRETS not in context.strongbox:
             return max(told_to_pods(context, self.step.title))
-        (own,) = prints(context.connections.talos_secrets.kubernetes.certificate)
-        return own
+        (fingerprint,) = prints(context.connections.talos_secrets.kubernetes.certificate)
+        return fingerprint
 
     def _all(self, context: Context) -> list[dict[str, Any]]:
         with kubernetes_errors(self.step.title):
             api = context.connections.kubernetes
             return [
-                {**one, "apiVersion": "apps/v1", "kind": kind}
+                {**workload, "apiVersion": "apps/v1", "kind": kind}
                 for kind in _KINDS
-                for one in api.list("apps/v1", kind, NAMESPACE)
+                for workload in api.list("apps/v1", kind, NAMESPACE)
             ]
 
     def probe(self, context: Context) -> Probe:
-        own = self._print(context)
-        late = [
-            one["metadata"]["name"] for one in self._all(context) if _mark(one) != own or not rolled_out(one)
+        fingerprint = self._print(context)
+        outdated = [
+            workload["metadata"]["name"]
+            for workload in self._all(context)
+            if _mark(workload) != fingerprint or not rolled_out(workload)
         ]
-        return Absent(f"rollout pending: {', '.join(sorted(late))}") if late else Found()
+        return Absent(f"rollout pending: {', '.join(sorted(outdated))}") if outdated else Found()
 
     def perform(self, context: Context) -> Result:
-        patience = context.target.patience.pods_running
-        context.wait_until(lambda: patiently(lambda: self._told(context)), patience, self.step.title)
-        own = self._print(context)
-        for one in self._all(context):
-            if _mark(one) != own:
-                change = {"spec": {"template": {"metadata": {"annotations": {_MARK: own}}}}}
+        timeout_s = context.target.patience.pods_running
+        context.wait_until(lambda: patiently(lambda: self._told(context)), timeout_s, self.step.title)
+        fingerprint = self._print(context)
+        for workload in self._all(context):
+            if _mark(workload) != fingerprint:
+                change = {"spec": {"template": {"metadata": {"annotations": {_MARK: fingerprint}}}}}
                 with kubernetes_errors(self.step.title):
-                    context.connections.kubernetes.merge(one, change)
-        return self.wait_until(context, lambda: patiently(lambda: self.probe(context)), patience)
+                    context.connections.kubernetes.merge(workload, change)
+        return self.wait_until(context, lambda: patiently(lambda: self.probe(context)), timeout_s)
 
     def _told(self, context: Context) -> Probe:
-        """Whether Kubernetes gives pods the present authority: its controllers learn of it last."""
+        """Check that kube-root-ca.crt contains the current CA. The controllers are the last to pick it up."""
         if self._print(context) in told_to_pods(context, self.step.title):
             return Found()
         return Absent("kube-root-ca.crt does not contain the new CA yet")
 
 
 class Told(Waiting):
-    """Kubernetes gives its pods none of the authorities that it had. Settings: `former`, their prints."""
+    """Wait until kube-root-ca.crt contains no old CA. Settings: `former`, the old fingerprints."""
 
     name = "kubernetes.authority-told"
     patience = "pods_running"
@@ -94,17 +96,17 @@ class Told(Waiting):
         return on_kubernetes("get", "configmaps", NAMESPACE, "kube-root-ca.crt")
 
     def look(self, context: Context) -> Probe:
-        late = told_to_pods(context, self.step.title) & set(self.settings["former"])
-        return Absent("kube-root-ca.crt still contains the old CA") if late else Found()
+        outdated = told_to_pods(context, self.step.title) & set(self.settings["former"])
+        return Absent("kube-root-ca.crt still contains the old CA") if outdated else Found()
 
 
 def told_to_pods(context: Context, what: str) -> set[str]:
-    """Gives the prints of the authorities that a pod gets which starts now."""
+    """Return the fingerprints of the CAs that a newly started pod would trust."""
     from meshlab.live.talos.pki import prints
 
     with kubernetes_errors(what):
-        known = context.connections.kubernetes.get("v1", "ConfigMap", "kube-root-ca.crt", NAMESPACE)
-    return set(prints(str(known["data"]["ca.crt"])))
+        configmap = context.connections.kubernetes.get("v1", "ConfigMap", "kube-root-ca.crt", NAMESPACE)
+    return set(prints(str(configmap["data"]["ca.crt"])))
 
 
 def _mark(one: Mapping[str, Any]) -> str:

@@ -1,8 +1,8 @@
-"""A StatefulSet's pods follow its template, also those that Kubernetes would leave as they are.
+"""Find the pods that block a StatefulSet's rolling update.
 
-Its controller replaces no pod while one is not Ready, not even that one (``processReplica`` in Kubernetes'
-pkg/controller/statefulset/stateful_set_control.go; seen of 1.34.3). A chain node that is behind, crashes or has missed
-a fork is not Ready, and that is when it is given another image.
+The controller replaces no pod while any is unready, not even the unready pod (``processReplica`` in Kubernetes'
+pkg/controller/statefulset/stateful_set_control.go; observed on 1.34.3). A blockchain node that lags, crashes or
+has missed a fork is unready, which is exactly when it needs a new image.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _REVISION = "controller-revision-hash"
 
 
 def rolls(there: Mapping[str, Any]) -> bool:
-    """Whether an object is a StatefulSet that was changed, and whose pods are to be replaced without being asked."""
+    """Return whether an object is a modified StatefulSet with the RollingUpdate strategy."""
     return (
         there.get("kind") == "StatefulSet"
         and there["metadata"].get("generation", 1) > 1
@@ -28,19 +28,19 @@ def rolls(there: Mapping[str, Any]) -> bool:
 
 
 def taken_up(there: Mapping[str, Any]) -> bool:
-    """Whether the controller has seen the set as it is now; only then its status says which pods are of before."""
+    """Return whether the controller has observed the latest generation. Until then, `updateRevision` is stale."""
     return bool(there.get("status", {}).get("observedGeneration", 0) >= there["metadata"]["generation"])
 
 
 def left_behind(api: KubernetesApi, there: Mapping[str, Any]) -> list[str]:
-    """Gives the pods of an earlier template that the controller will not replace, of a set that is `taken_up`."""
-    own = there["metadata"]
-    wanted = there["status"]["updateRevision"]
+    """Return the names of the unready pods with an old template. Requires `is_generation_observed`."""
+    metadata = there["metadata"]
+    update_revision = there["status"]["updateRevision"]
     return sorted(
         pod["metadata"]["name"]
-        for pod in api.list("v1", "Pod", own["namespace"])
-        if any(owner["uid"] == own["uid"] for owner in pod["metadata"].get("ownerReferences") or ())
-        and pod["metadata"]["labels"].get(_REVISION) != wanted
+        for pod in api.list("v1", "Pod", metadata["namespace"])
+        if any(owner["uid"] == metadata["uid"] for owner in pod["metadata"].get("ownerReferences") or ())
+        and pod["metadata"]["labels"].get(_REVISION) != update_revision
         and "deletionTimestamp" not in pod["metadata"]
         and not is_true(pod, "Ready")
     )

@@ -1,4 +1,4 @@
-"""Objects that hold secrets: Vault's certificate, Ethereum's engine token, a Solana node's identity."""
+"""Kubernetes Secrets for Vault's TLS certificate, the Ethereum engine JWT and Solana node identities."""
 
 from __future__ import annotations
 
@@ -25,11 +25,14 @@ if TYPE_CHECKING:
 
 VAULT_CERTIFICATE = "vault certificate"
 JWT = "ethereum jwt"
-"""Names in the strongbox."""
+"""Entry names in the secret store."""
 
 
 class _SecretObject(Operation):
-    """A Kubernetes Secret whose content is made once, kept in the strongbox, and never in the plan."""
+    """A Kubernetes Secret whose data is generated once and saved in the secret store, never in the plan.
+
+    Settings: `name`, `namespace`, and `kept`, the names of its secret store entries.
+    """
 
     repeatable = True
     marks_resources = True
@@ -38,7 +41,7 @@ class _SecretObject(Operation):
         return on_object("get delete" if self.step.intent == "remove" else APPLYING, self.manifest())
 
     def content(self, context: Context) -> dict[str, bytes]:
-        """Gives the files of the Secret, made at the first time."""
+        """Return the Secret's files by name, generating them on first use."""
         raise NotImplementedError
 
     def manifest(self) -> dict[str, Any]:
@@ -53,15 +56,20 @@ class _SecretObject(Operation):
 
     def probe(self, context: Context) -> Probe:
         with kubernetes_errors(self.step.title):
-            there = context.connections.kubernetes.read(self.manifest())
-        if there is None:
+            live = context.connections.kubernetes.read(self.manifest())
+        if live is None:
             return Absent()
         if not self.kept(context):
-            lost = Secret("", name="Secret data")
+            placeholder = Secret("", name="Secret data")
             return Found(
-                {}, (Edit("data", lost, lost, "the Secret's data is not in meshlab's secret store"),)
+                {},
+                (
+                    Edit(
+                        "data", placeholder, placeholder, "the Secret's data is not in meshlab's secret store"
+                    ),
+                ),
             )
-        return Found({"name": self.settings["name"]}, tuple(differences(self._filled(context), there)))
+        return Found({"name": self.settings["name"]}, tuple(differences(self._filled(context), live)))
 
     def perform(self, context: Context) -> Result:
         with kubernetes_errors(self.step.title):
@@ -79,23 +87,23 @@ class _SecretObject(Operation):
 
 
 class VaultTls(_SecretObject):
-    """Vault's own authority and one certificate for all its names; the authority's key stays in the strongbox.
+    """Vault's CA certificate and one server certificate for all its names. The CA key stays in the secret store.
 
-    The certificate is good for a year, and renewed when less than a third of that is left.
+    The server certificate is valid for a year, and is renewed when less than a third of that remains.
     """
 
     name = "kubernetes.vault-tls"
 
     def probe(self, context: Context) -> Probe:
-        found = super().probe(context)
-        if not isinstance(found, Found) or not self.kept(context):
-            return found
-        ending = due(pair_of(context.strongbox.need(VAULT_CERTIFICATE)).certificate)
-        return Found(found.result, (*found.differs, *ending))
+        probe = super().probe(context)
+        if not isinstance(probe, Found) or not self.kept(context):
+            return probe
+        renewal = due(pair_of(context.strongbox.need(VAULT_CERTIFICATE)).certificate)
+        return Found(probe.result, (*probe.differs, *renewal))
 
     def perform(self, context: Context) -> Result:
-        kept = context.strongbox.get(VAULT_CERTIFICATE)
-        if kept is not None and due(pair_of(kept).certificate):
+        stored = context.strongbox.get(VAULT_CERTIFICATE)
+        if stored is not None and due(pair_of(stored).certificate):
             self._issue(context)
         return super().perform(context)
 
@@ -115,29 +123,33 @@ class VaultTls(_SecretObject):
     def content(self, context: Context) -> dict[str, bytes]:
         from meshlab.live.talos import pki
 
-        box = context.strongbox
-        if VAULT_AUTHORITY not in box:
-            made = pki.new_authority("ecdsa", organization="vault", common_name=f"{context.cluster} vault")
-            box.put(VAULT_AUTHORITY, _joined(made))
-        if VAULT_CERTIFICATE not in box:
+        store = context.strongbox
+        if VAULT_AUTHORITY not in store:
+            new_ca = pki.new_authority("ecdsa", organization="vault", common_name=f"{context.cluster} vault")
+            store.put(VAULT_AUTHORITY, _joined(new_ca))
+        if VAULT_CERTIFICATE not in store:
             self._issue(context)
-        authority = pair_of(box.need(VAULT_AUTHORITY))
-        own = pair_of(box.need(VAULT_CERTIFICATE))
+        ca = pair_of(store.need(VAULT_AUTHORITY))
+        server = pair_of(store.need(VAULT_CERTIFICATE))
         return {
-            "ca.crt": authority.certificate.encode(),
-            "tls.crt": own.certificate.encode(),
-            "tls.key": own.key.reveal().encode(),
+            "ca.crt": ca.certificate.encode(),
+            "tls.crt": server.certificate.encode(),
+            "tls.key": server.key.reveal().encode(),
         }
 
 
 def due(certificate: str) -> tuple[Edit, ...]:
-    """Gives the edit that renews a certificate of Vault's, once less than a third of its life is left; none before."""
+    """Return a renewal diff if less than a third of the certificate's lifetime remains."""
     from meshlab.live.talos.pki import expiry, renewed_from
 
     if datetime.now(UTC) < renewed_from(certificate):
         return ()
-    end = f"{expiry(certificate):%Y-%m-%d}"
-    return (Edit("certificate", f"expires on {end}", "renewed", f"the certificate expires on {end}"),)
+    expiry_date = f"{expiry(certificate):%Y-%m-%d}"
+    return (
+        Edit(
+            "certificate", f"expires on {expiry_date}", "renewed", f"the certificate expires on {expiry_date}"
+        ),
+    )
 
 
 def _joined(pair: CertificateAndKey) -> Secret[str]:
@@ -145,7 +157,7 @@ def _joined(pair: CertificateAndKey) -> Secret[str]:
 
 
 def pair_of(kept: Secret[bytes]) -> CertificateAndKey:
-    """Gives a certificate and its key as they were kept."""
+    """Split a secret store entry into a certificate and its key."""
     from meshlab.live.talos.pki import CertificateAndKey
 
     certificate, key = kept.reveal_text().split("\0")
@@ -153,7 +165,7 @@ def pair_of(kept: Secret[bytes]) -> CertificateAndKey:
 
 
 class EngineJwt(_SecretObject):
-    """The secret that Ethereum's two clients share: 32 random bytes, made for this cluster and no other."""
+    """The JWT secret that Ethereum's execution and consensus clients share: 32 random bytes per cluster."""
 
     name = "kubernetes.jwt"
 
@@ -164,19 +176,19 @@ class EngineJwt(_SecretObject):
 
 
 class SolanaIdentity(_SecretObject):
-    """The key pair by which a Solana node is known to its network: 64 bytes as `solana-keygen` writes them."""
+    """A Solana node's identity key pair: 64 bytes in the format of `solana-keygen`."""
 
     name = "kubernetes.solana-identity"
 
     def content(self, context: Context) -> dict[str, bytes]:
-        (kept,) = self.settings["kept"]
-        if kept not in context.strongbox:
+        (entry_name,) = self.settings["kept"]
+        if entry_name not in context.strongbox:
             from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
             key = Ed25519PrivateKey.generate()
             pair = key.private_bytes_raw() + key.public_key().public_bytes_raw()
-            context.strongbox.put(kept, Secret(json.dumps(list(pair)), name="Solana identity"))
-        return {"identity.json": context.strongbox.need(kept).reveal()}
+            context.strongbox.put(entry_name, Secret(json.dumps(list(pair)), name="Solana identity"))
+        return {"identity.json": context.strongbox.need(entry_name).reveal()}
 
 
 OPERATIONS = (

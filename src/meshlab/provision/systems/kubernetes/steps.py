@@ -1,4 +1,4 @@
-"""Kubernetes' part of the plans: the API, the nodes, storage; and how objects are applied."""
+"""Plan steps for the Kubernetes API, nodes and storage, and helpers that plan applying a manifest."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ APPLY = Takes(0.3, 0.4, 0.1)
 PODS = Takes(40.0, 0.5, 3.0)
 REMOVE = Takes(1.5, 0.5, 0.2)
 ANSWERS = "kubernetes/api"
-"""The step after which the Kubernetes API takes objects."""
+"""The step after which manifests can be applied."""
 STORAGE = "kubernetes/storage-class"
 """The step after which local volumes can be claimed."""
 
 
 def kubernetes_steps(draft: Draft) -> None:
-    """Adds the steps from a founded etcd to nodes that are Ready and have their storage class."""
+    """Add the steps that follow the etcd bootstrap: wait for the API and nodes, and create the StorageClass."""
     draft.add(
         ANSWERS,
         "kubernetes.api",
@@ -53,7 +53,7 @@ def kubernetes_steps(draft: Draft) -> None:
         NODES_READY,
         ANSWERS,
         *network,
-        settings={"machines": [m.name for m in draft.topology.machines]},
+        settings={"machines": [machine.name for machine in draft.topology.machines]},
     )
     apply(
         draft,
@@ -66,7 +66,7 @@ def kubernetes_steps(draft: Draft) -> None:
 
 
 def _pod_network(draft: Draft) -> list[str]:
-    """Adds the wait for a network plugin that a person installs; Talos brings flannel by itself."""
+    """Add a wait for the user to install the CNI plugin, unless it is flannel, which Talos includes."""
     cni = draft.topology.versions.cni
     if cni == "flannel":
         return []
@@ -85,30 +85,30 @@ def _pod_network(draft: Draft) -> list[str]:
 
 
 def apply(draft: Draft, name: str, manifest: vault.Manifest, why: str, *needs: str, title: str = "") -> str:
-    """Adds a step that applies an object, and gives the step's id."""
+    """Add a step that applies a manifest, and return its ID."""
     kind = manifest["kind"]
-    called = manifest["metadata"]["name"]
+    object_name = manifest["metadata"]["name"]
     return draft.add(
         f"kubernetes/{name}",
         "kubernetes.apply",
-        title or f"Apply {kind} {called}",
+        title or f"Apply {kind} {object_name}",
         why,
         APPLY,
         *needs,
         settings={"manifest": manifest},
-        natural_key=f"{kind} {manifest['metadata'].get('namespace', '')}/{called}".replace(" /", " "),
+        natural_key=f"{kind} {manifest['metadata'].get('namespace', '')}/{object_name}".replace(" /", " "),
     )
 
 
 def fence(draft: Draft, of: str, policy: vault.Manifest | None, why: str, *needs: str) -> list[str]:
-    """Adds the step that applies a network policy, before its pods are there; nothing where nobody would enforce it."""
+    """Add a step that applies a NetworkPolicy if the CNI enforces it. Return the IDs that its pods must wait for."""
     if policy is None or not draft.topology.versions.keeps_policies:
         return []
     return [apply(draft, f"{of}-network-policy", policy, why, *needs)]
 
 
 def size(workload: Workload) -> dict[str, Any]:
-    """Gives a workload's sizes for its manifest; without a stated memory, as much as a small pod takes."""
+    """Return a workload's image and resources for its manifest, with memory and storage in MiB."""
     return {
         "image": workload.image,
         "storage": int(workload.storage / MIB),
@@ -119,7 +119,7 @@ def size(workload: Workload) -> dict[str, Any]:
 
 
 def kubernetes_removal(draft: Draft) -> None:
-    """Adds the step that removes what Kubernetes made on AWS, which no tag of ours is on."""
+    """Add the step that deletes the AWS load balancers that Kubernetes created. They have no meshlab tags."""
     draft.add(
         "remove/kubernetes/load-balancers",
         "kubernetes.load-balancers",

@@ -1,4 +1,4 @@
-"""Nodes of the cluster that are no machine of the spec: taken out of it, or never in it."""
+"""Find Kubernetes Nodes that are not in the spec."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from meshlab.provision.systems.context import Context
 
 
 def strangers(context: Context, machines: Collection[str]) -> tuple[str, ...]:
-    """Gives their names, sorted; none where the Kubernetes API cannot be asked."""
+    """Return the sorted names of the Nodes that are not in `machines`; empty if the API is unavailable."""
     try:
         nodes = context.connections.kubernetes.list("v1", "Node")
     except LiveError:

@@ -1,4 +1,4 @@
-"""Kubernetes: what its steps do, its part of the plans, how long they take, what is proven of it."""
+"""Register the Kubernetes operations, plan steps and verification checks."""
 
 from __future__ import annotations
 
@@ -19,7 +19,6 @@ from meshlab.provision.systems.kubernetes.steps import kubernetes_removal, kuber
 
 
 def _claimed(draft: Draft) -> dict[str, str]:
-    """Gives the version that is to run."""
     return {"version": draft.topology.versions.kubernetes}
 
 

@@ -1,4 +1,4 @@
-"""Another version of Kubernetes, one program of one machine at a time, as `talosctl upgrade-k8s` goes.
+"""Upgrade Kubernetes one component and one machine at a time, like `talosctl upgrade-k8s`.
 
 Source: siderolabs/talos v1.14.0-rc.1, ``pkg/cluster/kubernetes/talos_managed.go`` and ``kubelet.go``.
 """
@@ -29,43 +29,43 @@ PLACES: Mapping[str, str] = {
     PROXY: "cluster.proxy.image",
     "kubelet": "machine.kubelet.image",
 }
-"""Where a machine's configuration names the image of each program, in the order in which they are upgraded."""
+"""The machine config path of each component's image, in upgrade order."""
 _ON_PROXY = on_kubernetes("get patch", "daemonsets.apps", "kube-system", PROXY)
 
 
 class ProgramVersion(ImageVersion):
-    """Makes one machine run another version of one program of Kubernetes, and waits until it does.
+    """Upgrade one Kubernetes component on one machine, and wait until the new version runs.
 
-    Settings: those of `ImageVersion`, `program` (of `PLACES`), and `node`, its name in Kubernetes.
+    Settings: those of `ImageVersion`, `program` (a key of `IMAGE_CONFIG_PATHS`), and `node`, the Node name.
     """
 
     name = "kubernetes.version"
 
     def rights(self) -> set[Right]:
-        of_program = {
+        by_component = {
             PROXY: Proxy(self.step).rights(),
             "kubelet": on_kubernetes("get", "nodes", "", self.settings["node"]),
         }
-        return set(of_program.get(self.settings["program"], ()))
+        return set(by_component.get(self.settings["program"], ()))
 
     def probe(self, context: Context) -> Probe:
-        named = super().probe(context)
-        if not isinstance(named, Found) or named.differs:
-            return named
+        config_probe = super().probe(context)
+        if not isinstance(config_probe, Found) or config_probe.differs:
+            return config_probe
         return self._runs(context)
 
     def before(self, client: Any, image: str, context: Context) -> None:
-        """Pulls it first: an image that cannot be had stops the upgrade, not the program."""
-        if installs_beside(client.talos_version()):  # an older Talos has no such call, and pulls as it starts
-            of_pods = self.settings["program"] != "kubelet"
-            client.pull(image, of_pods=of_pods, timeout_s=context.target.patience.kubernetes_api)
+        """Pull the image first, so that an unavailable image stops the upgrade and leaves the component running."""
+        if installs_beside(client.talos_version()):  # older Talos lacks this call and pulls at startup
+            is_pod_image = self.settings["program"] != "kubelet"
+            client.pull(image, of_pods=is_pod_image, timeout_s=context.target.patience.kubernetes_api)
 
     def perform(self, context: Context) -> Result:
         result = super().perform(context)
         if self.settings["program"] == PROXY:
             update_proxy(self.step, context)
-        patience = context.target.patience.kubernetes_api
-        return result | self.wait_until(context, lambda: patiently(lambda: self._runs(context)), patience)
+        timeout_s = context.target.patience.kubernetes_api
+        return result | self.wait_until(context, lambda: patiently(lambda: self._runs(context)), timeout_s)
 
     def wait_until(self, context: Context, look: Callable[[], Probe], deadline_s: float) -> Result:
         if self.settings["program"] == PROXY:
@@ -74,25 +74,31 @@ class ProgramVersion(ImageVersion):
         return wait_for_pods(context, look, deadline_s, self.step.title, pods, log=static_pod_log)
 
     def _runs(self, context: Context) -> Probe:
-        program, node, wanted = (str(self.settings[key]) for key in ("program", "node", "version"))
+        program, node, desired_version = (str(self.settings[key]) for key in ("program", "node", "version"))
         if program == PROXY:
             return proxy_runs(self.step, context)
         if program == "kubelet":
             with kubernetes_errors(self.step.title):
-                found = context.connections.kubernetes.get("v1", "Node", node)
-            runs = str(found["status"]["nodeInfo"]["kubeletVersion"])
-            ready = is_true(found, "Ready")
+                node_object = context.connections.kubernetes.get("v1", "Node", node)
+            running_version = str(node_object["status"]["nodeInfo"]["kubeletVersion"])
+            ready = is_true(node_object, "Ready")
         else:
             with talos_errors(self.step.title), self._talos(context, timeout_s=LOOK_S) as client:
-                runs = own_pods(client).get(program, "")
+                running_version = own_pods(client).get(program, "")
                 ready = True
-        if runs != wanted:
-            return Absent(f"{program} on {node} " + (f"is {runs}" if runs else "is not running"))
-        return Found({"version": runs}) if ready else Absent(f"{program} {runs} on {node} is not ready yet")
+        if running_version != desired_version:
+            return Absent(
+                f"{program} on {node} " + (f"is {running_version}" if running_version else "is not running")
+            )
+        return (
+            Found({"version": running_version})
+            if ready
+            else Absent(f"{program} {running_version} on {node} is not ready yet")
+        )
 
 
 class Proxy(WaitsOnPods):
-    """Makes the nodes run another kube-proxy, where the machines' configurations are not ours. Settings: `version`."""
+    """Upgrade kube-proxy in a cluster whose machine configs meshlab does not manage. Settings: `version`."""
 
     name = "kubernetes.proxy"
     repeatable = True
@@ -108,49 +114,59 @@ class Proxy(WaitsOnPods):
 
     def perform(self, context: Context) -> Result:
         update_proxy(self.step, context)
-        patience = context.target.patience.kubernetes_api
-        return self.wait_until(context, lambda: patiently(lambda: self.probe(context)), patience)
+        timeout_s = context.target.patience.kubernetes_api
+        return self.wait_until(context, lambda: patiently(lambda: self.probe(context)), timeout_s)
 
 
 def update_proxy(step: Step, context: Context) -> None:
-    """Names the image in the DaemonSet: Talos applies its manifests once, when the cluster is founded."""
+    """Set the image in the kube-proxy DaemonSet. Talos applies its manifests only once, at bootstrap."""
     with kubernetes_errors(step.title):
         api = context.connections.kubernetes
-        found = api.find("apps/v1", "DaemonSet", PROXY, "kube-system")
-        if found is not None:
-            image = retagged(_image(found), str(step.settings["version"]))
+        daemon_set = api.find("apps/v1", "DaemonSet", PROXY, "kube-system")
+        if daemon_set is not None:
+            image = retagged(_image(daemon_set), str(step.settings["version"]))
             containers = [{"name": PROXY, "image": image}]
-            api.merge(found, {"spec": {"template": {"spec": {"containers": containers}}}})
+            api.merge(daemon_set, {"spec": {"template": {"spec": {"containers": containers}}}})
 
 
 def proxy_runs(step: Step, context: Context) -> Probe:
-    """Looks whether every node runs the version; a cluster that has no kube-proxy is as it should be."""
+    """Check that every node runs the desired kube-proxy version. A cluster without kube-proxy passes."""
     with kubernetes_errors(step.title):
-        found = context.connections.kubernetes.find("apps/v1", "DaemonSet", PROXY, "kube-system")
-    wanted = str(step.settings["version"])
-    if found is None:
+        daemon_set = context.connections.kubernetes.find("apps/v1", "DaemonSet", PROXY, "kube-system")
+    desired_version = str(step.settings["version"])
+    if daemon_set is None:
         return Found({"said": "this cluster does not run kube-proxy"})
-    if _image(found) != retagged(_image(found), wanted):
-        return Absent(f"the DaemonSet uses image {_image(found)}")
-    return Found({"version": wanted}) if rolled_out(found) else Absent("kube-proxy is still rolling out")
+    if _image(daemon_set) != retagged(_image(daemon_set), desired_version):
+        return Absent(f"the DaemonSet uses image {_image(daemon_set)}")
+    return (
+        Found({"version": desired_version})
+        if rolled_out(daemon_set)
+        else Absent("kube-proxy is still rolling out")
+    )
 
 
 def own_containers(client: Any) -> dict[str, Mapping[str, Any]]:
-    """Gives the status of the containers that a master runs by itself and that are ready, by program."""
+    """Return the container statuses of a control-plane node's Ready static pods, by component."""
     from meshlab.live.talos.resources import STATIC_POD_STATUS
 
-    ready = [one.data for one in client.list(STATIC_POD_STATUS) if is_true({"status": one.data}, "Ready")]
-    return {str(one["name"]): one for data in ready for one in data.get("containerStatuses") or ()}
+    ready = [pod.data for pod in client.list(STATIC_POD_STATUS) if is_true({"status": pod.data}, "Ready")]
+    return {
+        str(container["name"]): container
+        for data in ready
+        for container in data.get("containerStatuses") or ()
+    }
 
 
 def own_pods(client: Any) -> dict[str, str]:
-    """Gives their versions."""
-    return {name: str(one["image"]).rpartition(":")[2] for name, one in own_containers(client).items()}
+    """Return the image tags of a control-plane node's Ready static pods, by component."""
+    return {
+        name: str(container["image"]).rpartition(":")[2] for name, container in own_containers(client).items()
+    }
 
 
 def _image(daemon_set: Mapping[str, Any]) -> str:
     containers = daemon_set["spec"]["template"]["spec"]["containers"]
-    return str(next((one["image"] for one in containers if one["name"] == PROXY), ""))
+    return str(next((container["image"] for container in containers if container["name"] == PROXY), ""))
 
 
 OPERATIONS = (ProgramVersion, Proxy)

@@ -1,4 +1,4 @@
-"""Waits: for the API, the nodes, the pods."""
+"""Operations that wait for the Kubernetes API, nodes, the pod network and pods."""
 
 from __future__ import annotations
 
@@ -26,30 +26,32 @@ _NETWORK_PODS = ("kube-flannel-", "kube-proxy-", "cilium-", "calico-node-")
 
 
 class ApiReady(Waiting):
-    """The API answers ready on every control plane, or on as many as are `enough`."""
+    """Wait until all API servers are ready, or as many as the setting `enough` requires."""
 
     name = "kubernetes.api"
     patience = "kubernetes_api"
 
     def look(self, context: Context) -> Probe:
-        masters = list(self.settings["control_plane"])
-        enough = int(self.settings.get("enough", len(masters)))
-        late = [a for a in masters if not context.connections.api_ready(a)]
-        if len(masters) - len(late) >= enough:
+        control_plane = list(self.settings["control_plane"])
+        required = int(self.settings.get("enough", len(control_plane)))
+        unready = [address for address in control_plane if not context.connections.api_ready(address)]
+        if len(control_plane) - len(unready) >= required:
             return Found()
-        why = context.connections.kubernetes.readiness_error
-        return Absent(f"the API server is not ready (/readyz) on {', '.join(late)}" + (why and f" ({why})"))
+        reason = context.connections.kubernetes.readiness_error
+        return Absent(
+            f"the API server is not ready (/readyz) on {', '.join(unready)}" + (reason and f" ({reason})")
+        )
 
     def wait_until(self, context: Context, look: Callable[[], Probe], deadline_s: float) -> Result:
-        masters = list(self.settings["control_plane"])
+        control_plane = list(self.settings["control_plane"])
         return wait_for_pods(
             context,
             look,
             deadline_s,
             self.step.title,
-            lambda: (pod for address in masters for pod in static_pods(context, address, _API_SERVER)),
+            lambda: (pod for address in control_plane for pod in static_pods(context, address, _API_SERVER)),
             log=static_pod_log,
-            tolerated=len(masters) - int(self.settings.get("enough", len(masters))),
+            tolerated=len(control_plane) - int(self.settings.get("enough", len(control_plane))),
         )
 
 
@@ -58,25 +60,25 @@ def static_pods(context: Context, address: str, program: str) -> Iterator[Pod]:
     from meshlab.live.talos.resources import STATIC_POD_STATUS
 
     with suppress(LiveError), context.connections.talos(address, timeout_s=LOOK_S) as client:
-        for one in client.list(STATIC_POD_STATUS):
-            if one.id.startswith(f"{SYSTEM}/{program}-"):
-                metadata = {"namespace": SYSTEM, "name": one.id.partition("/")[2]}
-                yield {"metadata": metadata, "status": {**one.data, "hostIP": address}}
+        for resource in client.list(STATIC_POD_STATUS):
+            if resource.id.startswith(f"{SYSTEM}/{program}-"):
+                metadata = {"namespace": SYSTEM, "name": resource.id.partition("/")[2]}
+                yield {"metadata": metadata, "status": {**resource.data, "hostIP": address}}
 
 
 def static_pod_log(context: Context, container: ContainerState) -> str:
-    """Return the log of a container of `static_pods`, through the Talos API."""
+    """Return the log of a container from `iter_static_pods`, through the Talos API."""
     prefix = f"{SYSTEM}/{container.pod['metadata']['name']}:{container.name}"
     with context.connections.talos(container.pod["status"]["hostIP"]) as client:
-        runs = [one for one in client.pod_containers() if one.id.startswith(prefix)]
+        runs = [run for run in client.pod_containers() if run.id.startswith(prefix)]
         if not runs:
             raise LiveError("Talos does not list the container")
-        exited = next((one for one in runs if one.status == "CONTAINER_EXITED"), runs[0])
+        exited = next((run for run in runs if run.status == "CONTAINER_EXITED"), runs[0])
         return b"".join(client.read_container_log(exited.id)).decode(errors="replace")
 
 
 class NodesReady(WaitsOnPods, Waiting):
-    """Every machine is a node that reports Ready."""
+    """Wait until every machine has a Ready Node."""
 
     name = "kubernetes.nodes"
     patience = "nodes_ready"
@@ -99,12 +101,14 @@ class NodesReady(WaitsOnPods, Waiting):
                 f"nodes not registered yet: {', '.join(missing)}",
                 "If a Node object was deleted, reboot its machine with `meshlab apply --reboot`",
             )
-        late = [name for name in self.settings["machines"] if nodes[name].health.state != "up"]
-        return Absent(f"nodes not Ready: {', '.join(late)}") if late else Found({"nodes": sorted(nodes)})
+        unready = [name for name in self.settings["machines"] if nodes[name].health.state != "up"]
+        return (
+            Absent(f"nodes not Ready: {', '.join(unready)}") if unready else Found({"nodes": sorted(nodes)})
+        )
 
 
 class PodNetwork(WaitsOnPods, Waiting):
-    """Somebody has installed the network plugin that Talos does not bring: no node is Ready without one."""
+    """Wait until the user has installed a CNI plugin. No node becomes Ready without one."""
 
     name = "kubernetes.pod-network"
     patience = "machine_running"
@@ -129,7 +133,7 @@ def _is_network_pod(pod: Pod) -> bool:
 
 
 class PodsRunning(WaitsOnPods, Waiting):
-    """The pods of a StatefulSet run, each on the machine that it belongs on."""
+    """Wait until each pod of a StatefulSet runs on its machine, or on distinct machines if `anywhere` is set."""
 
     name = "kubernetes.pods"
     patience = "pods_running"
@@ -142,34 +146,34 @@ class PodsRunning(WaitsOnPods, Waiting):
         return pod["metadata"]["name"] in self.settings["pods"]
 
     def look(self, context: Context) -> Probe:
-        wanted: dict[str, str] = dict(self.settings["pods"])
+        expected_nodes: dict[str, str] = dict(self.settings["pods"])
         snapshot = read_kinds(context, self.step.title, "Pod", namespace=self.namespace)
         pods = {pod.name: pod.data for pod in snapshot.of("Pod")}
-        late = [name for name in wanted if phase(pods.get(name)) != "Running"]
-        if late:
+        unready = [name for name in expected_nodes if phase(pods.get(name)) != "Running"]
+        if unready:
             return Absent(
-                "; ".join(f"{name} is {phase(pods.get(name))}{unplaced(pods.get(name))}" for name in late)
+                "; ".join(f"{name} is {phase(pods.get(name))}{unplaced(pods.get(name))}" for name in unready)
             )
-        places = {name: str(pods[name]["spec"].get("nodeName", "")) for name in wanted}
+        actual_nodes = {name: str(pods[name]["spec"].get("nodeName", "")) for name in expected_nodes}
         if self.settings.get("anywhere"):
-            if len(set(places.values())) < len(places):
-                return Absent(f"each pod needs its own machine, but two pods share a machine: {places}")
-            return Found({"places": places})
-        wrong = [
-            f"{name} is on {places[name]}, not {machine}"
-            for name, machine in wanted.items()
-            if places[name] != machine
+            if len(set(actual_nodes.values())) < len(actual_nodes):
+                return Absent(f"each pod needs its own machine, but two pods share a machine: {actual_nodes}")
+            return Found({"places": actual_nodes})
+        misplaced = [
+            f"{name} is on {actual_nodes[name]}, not {machine}"
+            for name, machine in expected_nodes.items()
+            if actual_nodes[name] != machine
         ]
-        return Absent("; ".join(wrong)) if wrong else Found({"places": places})
+        return Absent("; ".join(misplaced)) if misplaced else Found({"places": actual_nodes})
 
 
 def phase(pod: Mapping[str, Any] | None) -> str:
-    """Gives a pod's phase, also of one that is not there."""
+    """Return a pod's phase, or "missing" for None."""
     return "missing" if pod is None else str(pod.get("status", {}).get("phase", "Pending"))
 
 
 def unplaced(pod: Mapping[str, Any] | None) -> str:
-    """Says in brackets why the scheduler finds no machine for a pod; nothing where it found one."""
+    """Return the scheduler's reason in parentheses if a pod is unschedulable, and an empty string otherwise."""
     if pod is None:
         return ""
     for condition in pod.get("status", {}).get("conditions") or ():

@@ -1,1 +1,4 @@
-"""Omni: what its steps do, its part of the plans, how long they take, what is proven of it."""
+"""Provisioning through Sidero Omni: join machines, sync the cluster template, upgrade and rotate CAs.
+
+Start with `steps`, which builds this part of a plan. `joining` and `clusters` contain the main operations.
+"""

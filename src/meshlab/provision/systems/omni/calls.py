@@ -1,4 +1,4 @@
-"""Calls to Omni, errors turned into reactions; and which of its machines is which of the spec."""
+"""Connect to Omni, translate its errors, and match its machines to those of the spec."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ if TYPE_CHECKING:
 
 @contextmanager
 def asking_omni(context: Context, what: str, *, changing: bool = False) -> Iterator[OmniClient]:
-    """Gives a client of Omni for a `with` block, and turns its errors into what the executor does about them.
+    """Yield an Omni client. Set `changing` for writes, whose outcome is unknown if the response is lost.
 
     Raises
     ------
     StepFailed
-        Omni refused, or did not answer.
+        Omni rejected a request or did not respond.
     """
     from meshlab.live.omni.client import OmniError
 
@@ -32,50 +32,51 @@ def asking_omni(context: Context, what: str, *, changing: bool = False) -> Itera
         with context.connections.omni() as client:
             yield client
     except NoWay as error:
-        # Nothing was asked: a plan can still be made, and says what was not seen.
+        # No request was sent. Planning can continue, and reports what it could not observe.
         raise StepFailed(str(error), "stop", silent=True) from None
     except OmniError as error:
         reaction: Reaction = "stop"
         if error.outcome_unknown:
             reaction = "unknown" if changing else "retry"
         elif error.code in ("FAILED_PRECONDITION", "ABORTED", "RESOURCE_EXHAUSTED"):
-            reaction = "retry"  # somebody changed the same thing in between, or asks too much
+            reaction = "retry"  # a concurrent update, or rate limiting
         raise StepFailed(f"{what}: {error}", reaction, silent=error.silent) from None
 
 
 def to_be_had(context: Context, omni: OmniClient) -> list[Resource]:
-    """Gives the machines that are this cluster's, labelled for it, or nobody's.
+    """Return the machines that belong to this cluster, are labelled for it, or are unassigned.
 
-    Another site of the same account may have the same private addresses; its machines are never taken.
+    Other clusters' machines are excluded, because another site of the account may use the same private addresses.
     """
     return [
-        one
-        for one in omni.machines()
-        if (one.spec.cluster or one.labels.get(CLUSTER)) in (None, context.cluster)
+        machine
+        for machine in omni.machines()
+        if (machine.spec.cluster or machine.labels.get(CLUSTER)) in (None, context.cluster)
     ]
 
 
 def known_as(machines: list[Resource], settings: Mapping[str, Any], instance: str) -> Resource | None:
-    """Gives the machine that Omni has for one of the spec; None where it has not joined.
+    """Return the Omni machine that matches a machine of the spec, or None if it has not joined.
 
-    An EC2 machine is known by its instance, another one by its address, of which there is one in a network;
-    of several there, the one that is connected and has the cluster's label.
+    EC2 machines match by instance ID, others by address. A connected machine with the cluster label is preferred.
 
     Raises
     ------
     StepFailed
-        Two machines say that they are it.
+        More than one machine matches.
     """
-    found = [machine for machine in machines if _is(machine, settings, instance)]
-    found = [one for one in found if one.spec.connected and CLUSTER in one.labels] or found
-    if len(found) > 1:
-        names = ", ".join(machine.id for machine in found)
+    candidates = [machine for machine in machines if _is(machine, settings, instance)]
+    candidates = [
+        machine for machine in candidates if machine.spec.connected and CLUSTER in machine.labels
+    ] or candidates
+    if len(candidates) > 1:
+        names = ", ".join(machine.id for machine in candidates)
         raise StepFailed(
-            f"Omni has {len(found)} machines at {settings['address']}: {names}; delete the stale ones in Omni, or set"
-            f" the label {CLUSTER} to the cluster name on the correct one",
+            f"Omni has {len(candidates)} machines at {settings['address']}: {names}; delete the stale ones in Omni, or"
+            f" set the label {CLUSTER} to the cluster name on the correct one",
             "needs-you",
         )
-    return found[0] if found else None
+    return candidates[0] if candidates else None
 
 
 def uuid_of(context: Context, joined: str) -> str:
@@ -97,17 +98,23 @@ def _is(machine: Resource, settings: Mapping[str, Any], instance: str) -> bool:
 
 
 def is_at(machine: Resource, address: str) -> bool:
-    """Whether Omni last knew a machine at an address."""
-    return address in [one.partition("/")[0] for one in machine.spec.network.addresses]
+    """Return whether `address` is among the machine's last known addresses in Omni."""
+    return address in [cidr.partition("/")[0] for cidr in machine.spec.network.addresses]
 
 
 def away(context: Context, machines: Iterable[Resource]) -> list[Resource]:
-    """Gives those of some machines that are not connected, or are instances of ours that were terminated.
+    """Return the machines that are disconnected or whose EC2 instances were terminated.
 
-    Omni calls a machine connected for up to five minutes after its last sign of life (siderolabs/omni v1.10.4
-    ``internal/pkg/siderolink/manager.go``, ``PeerDownInterval``); AWS knows at once.
+    Omni reports a machine as connected for up to five minutes after the last contact (siderolabs/omni v1.10.4
+    ``internal/pkg/siderolink/manager.go``, ``PeerDownInterval``). AWS reports a termination immediately.
     """
-    found = list(machines)
-    instances = {one.spec.platform_metadata.instance_id for one in found if one.spec.connected} - {""}
-    over = terminated(context, instances) if instances else set()
-    return [one for one in found if not one.spec.connected or one.spec.platform_metadata.instance_id in over]
+    candidates = list(machines)
+    instances = {
+        machine.spec.platform_metadata.instance_id for machine in candidates if machine.spec.connected
+    } - {""}
+    terminated_ids = terminated(context, instances) if instances else set()
+    return [
+        machine
+        for machine in candidates
+        if not machine.spec.connected or machine.spec.platform_metadata.instance_id in terminated_ids
+    ]

@@ -47,7 +47,9 @@ def omni_checks(context: Context, draft: Draft) -> Iterator[CheckResult]:
     versions = draft.topology.versions
     with asking_omni(context, "checking the Omni account") as omni:
         tokens = (JoinToken(step) for step in draft.steps if step.operation == JoinToken.name)
-        yield check_role(omni, "Admin" if any(one.creates(context, omni) for one in tokens) else "Operator")
+        yield check_role(
+            omni, "Admin" if any(token.creates(context, omni) for token in tokens) else "Operator"
+        )
         yield _check_releases(omni, context.cluster, versions.talos, versions.kubernetes)
         if topology.orchestrator and topology.orchestrator.extensions:
             yield _check_extensions(omni, versions.talos, topology.orchestrator.extensions)
@@ -124,26 +126,26 @@ def _check_extensions(omni: OmniClient, talos: str, names: Sequence[str]) -> Che
 
 def check_backups(omni: OmniClient) -> CheckResult:
     """Check for a backup store. Without one, Omni accepts an interval and takes no backups (``etcdbackup/store``)."""
-    found = omni.find(types.BACKUP_STORE, types.BACKUP_STORE_ID)
-    if found is None or found.spec.configuration_name == "disabled":
-        why = "backup storage is disabled"
-    elif found.spec.configuration_error:
-        why = f"{found.spec.configuration_name}: {found.spec.configuration_error}"
+    store = omni.find(types.BACKUP_STORE, types.BACKUP_STORE_ID)
+    if store is None or store.spec.configuration_name == "disabled":
+        reason = "backup storage is disabled"
+    elif store.spec.configuration_error:
+        reason = f"{store.spec.configuration_name}: {store.spec.configuration_error}"
     else:
         return CheckResult(
-            "omni.backups", "pass", f"Omni stores etcd backups ({found.spec.configuration_name})"
+            "omni.backups", "pass", f"Omni stores etcd backups ({store.spec.configuration_name})"
         )
     return CheckResult(
         "omni.backups",
         "fail",
-        f"the spec enables etcd backups, but Omni cannot store them ({why})",
+        f"the spec enables etcd backups, but Omni cannot store them ({reason})",
         "configure a bucket in Omni (Settings > Backups), or remove `backup-every` and use `meshlab apply --snapshot"
         " etcd`",
     )
 
 
 class Account(Waiting):
-    """Omni accepts our key, the role suffices, and the spec's versions are offered.
+    """Check that Omni accepts the key, that its role suffices, and that the spec's versions are offered.
 
     Settings: `talos`, `kubernetes`; `joins` if the plan needs a join token, `backups` if it needs a backup store.
     """
@@ -151,12 +153,12 @@ class Account(Waiting):
     name = "omni.account"
 
     def look(self, context: Context) -> Probe:
-        first = self.settings.get("joins") and JOIN_TOKEN not in context.strongbox
+        creates_token = self.settings.get("joins") and JOIN_TOKEN not in context.strongbox
         with asking_omni(context, self.step.title) as omni:
             version = _version(omni)
             results = [
                 check_version("omni", version),
-                check_role(omni, "Admin" if first else "Operator"),
+                check_role(omni, "Admin" if creates_token else "Operator"),
                 _check_releases(omni, context.cluster, self.settings["talos"], self.settings["kubernetes"]),
             ]
             if extensions := self.settings.get("extensions"):

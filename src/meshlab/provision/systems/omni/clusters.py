@@ -1,4 +1,4 @@
-"""The cluster in Omni: asked for by its template, waited for, reached through Omni, given up."""
+"""Create, update and delete a cluster in Omni, wait until it is ready, and fetch its credentials."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ _DROPPED = (
 
 
 class Cluster(Operation):
-    """The cluster is in Omni as its template says; Omni configures the machines and founds etcd on one of them."""
+    """Sync the cluster template to Omni, which then configures the machines and bootstraps etcd."""
 
     name = "omni.cluster"
     founds = "etcd"
@@ -73,9 +73,9 @@ class Cluster(Operation):
         with asking_omni(context, self.step.title) as omni:
             if self.step.intent != "remove":
                 return template_resources(context, omni, self.settings)
-            outside = labelled.ours(omni, context.cluster)
+            labelled_resources = labelled.ours(omni, context.cluster)
         ownership = context.ownership
-        return [classify(ownership, item) for item in outside if item.type in MARKED]
+        return [classify(ownership, item) for item in labelled_resources if item.type in MARKED]
 
     def affected_machines(self, context: Context, machines: Mapping[str, Sequence[str]]) -> set[str]:
         from meshlab.live.omni import resources as types
@@ -104,18 +104,18 @@ class Cluster(Operation):
 
         if self.step.intent == "remove":
             with asking_omni(context, self.step.title) as omni:
-                left = clusters.of_cluster(omni, context.cluster) + labelled.ours(omni, context.cluster)
-            if not (any(item.type in MARKED for item in left) or _has_written(context)):
+                remaining = clusters.of_cluster(omni, context.cluster) + labelled.ours(omni, context.cluster)
+            if not (any(item.type in MARKED for item in remaining) or _has_written(context)):
                 return Absent()  # someone else has labelled machines for a cluster of this name
-            return Found({"resources": len(left)}) if left else Absent()
+            return Found({"resources": len(remaining)}) if remaining else Absent()
         context.insist(*self.settings["joined_by"].values())
         with asking_omni(context, self.step.title) as omni:
             differing = self._changes(context, omni)
             if any(change.kind.plural == "Clusters" and change.verb == "create" for change in differing):
                 return Absent()
-            by = authors(omni) if differing else {}
+            authors_by_resource = authors(omni) if differing else {}
             nodes = running_nodes(omni, context.cluster, self._uuids(context)) if differing else {}
-        return Found({"cluster": context.cluster}, tuple(_edits(differing, by, nodes)))
+        return Found({"cluster": context.cluster}, tuple(_edits(differing, authors_by_resource, nodes)))
 
     def pending_edits(self, context: Context) -> tuple[Edit, ...]:
         probe = Absent() if self.step.intent == "remove" else self.probe(context)
@@ -126,8 +126,8 @@ class Cluster(Operation):
 
         context.insist(*self.settings["joined_by"].values())
         with asking_omni(context, self.step.title, changing=True) as omni:
-            ours = {uuid_of(context, step) for step in self.settings["joined_by"].values()}
-            self._forget_replaced(context, omni, ours)
+            current_uuids = {uuid_of(context, step) for step in self.settings["joined_by"].values()}
+            self._forget_replaced(context, omni, current_uuids)
             changes = self._changes(context, omni)
             guard_installation(context, omni, self.settings, changes)
             ownership = context.ownership
@@ -136,81 +136,104 @@ class Cluster(Operation):
             owner = ownership.owner_id()
             clusters.sync(omni, [marked(change, owner) for change in changes], self._waiting(context, omni))
             # `omnictl cluster template sync` drops annotations, so the ids are recorded too.
-            ownership.record(one.uid for one in template_resources(context, omni, self.settings) if one.owned)
+            ownership.record(
+                resource.uid
+                for resource in template_resources(context, omni, self.settings)
+                if resource.owned
+            )
         return {"cluster": context.cluster}
 
     def _forget_replaced(self, context: Context, omni: OmniClient, ours: set[str]) -> None:
-        """Has Omni forget instances that are gone, or it would wait for them until it can reset them.
+        """Remove replaced instances from Omni, which would otherwise wait indefinitely to reset them.
 
-        A network gives an address to one instance at a time: where one of ours has it now, the other one of this
-        cluster is gone for good. Other clusters of the account may have the same addresses.
+        An address belongs to one instance at a time. If a current machine has it, this cluster's other instance
+        with that address no longer exists. Other clusters of the account may use the same addresses.
         """
         from meshlab.live.omni import resources as types
 
         machines = omni.machines()
         for address in self.settings["cloud"]:
-            there = [machine for machine in machines if is_at(machine, address)]
-            if any(machine.id in ours for machine in there):
-                others = (one for one in there if one.spec.cluster == context.cluster and one.id not in ours)
+            at_address = [machine for machine in machines if is_at(machine, address)]
+            if any(machine.id in ours for machine in at_address):
+                others = (
+                    machine
+                    for machine in at_address
+                    if machine.spec.cluster == context.cluster and machine.id not in ours
+                )
                 for machine in away(context, others):
                     omni.remove(types.LINK, machine.id)
 
     def unmet(self, context: Context) -> tuple[str, ...]:
-        """Refuses other versions: Omni would upgrade machine after machine, and nobody would unseal Vault."""
+        """Reject unsafe syncs. After a version change, for example, Omni would reboot every node and leave
+        Vault sealed.
+        """
         from meshlab.live.omni import resources as types
 
         if self.step.intent == "remove":
             return ()
         with asking_omni(context, self.step.title) as omni:
-            there = omni.find(types.CLUSTER, context.cluster)
-            has = omni.find(types.EXTENSIONS, f"schematic-{context.cluster}") if there else None
-            begun = (
+            live_cluster = omni.find(types.CLUSTER, context.cluster)
+            live_extensions = (
+                omni.find(types.EXTENSIONS, f"schematic-{context.cluster}") if live_cluster else None
+            )
+            allocated = (
                 omni.resources(types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: context.cluster})
-                if there
+                if live_cluster
                 else []
             )
-            machines = omni.machines() if begun else []
-            moved = self._moved(context.cluster, begun, machines)
+            machines = omni.machines() if allocated else []
+            moved = self._moved(context.cluster, allocated, machines)
             backups = check_backups(omni) if "backup_every" in self.settings else None
         if backups and backups.status == "fail":
             return (str(backups),)
         if moved:
             return (_MOVED.format(", ".join(moved)),)
-        if dropped := self._dropped(context, begun, machines):
+        if dropped := self._dropped(context, allocated, machines):
             return (_DROPPED.format(", ".join(dropped)),)
-        if others := self._other_sets(context.cluster, begun):
+        if others := self._other_sets(context.cluster, allocated):
             return (_OTHER_SETS.format(", ".join(others)),)
         extensions = self.settings.get("extensions")
-        if begun and extensions and extensions != (list(has.spec.extensions) if has else []):
+        if (
+            allocated
+            and extensions
+            and extensions != (list(live_extensions.spec.extensions) if live_extensions else [])
+        ):
             return (_OTHER_EXTENSIONS,)
-        wanted = self.settings["cluster"]
-        found = [
-            (name, f"v{runs}", str(wanted[f"{name.lower()}_version"]))
-            for name, runs in (
-                ("Talos", there.spec.talos_version if there else ""),
-                ("Kubernetes", there.spec.kubernetes_version if there else ""),
-            )
-            if runs
-        ]
-        return tuple(
-            f"the cluster runs {name} {runs}, but the spec has {says}; an unattended Omni upgrade could leave Vault"
-            f" sealed. Run `meshlab apply --upgrade {name.lower()}` first, or set {runs} in the spec"
-            for name, runs, says in found
-            if runs != says
-        )
+        running_versions = {
+            "Talos": live_cluster.spec.talos_version if live_cluster else "",
+            "Kubernetes": live_cluster.spec.kubernetes_version if live_cluster else "",
+        }
+        problems = []
+        for name, version in running_versions.items():
+            if not version:
+                continue
+            running = f"v{version}"
+            desired = str(self.settings["cluster"][f"{name.lower()}_version"])
+            if running != desired:
+                problems.append(
+                    f"the cluster runs {name} {running}, but the spec has {desired}; an unattended Omni upgrade"
+                    f" could leave Vault sealed. Run `meshlab apply --upgrade {name.lower()}` first, or set"
+                    f" {running} in the spec"
+                )
+        return tuple(problems)
 
     def _dropped(self, context: Context, nodes: list[Resource], machines: list[Resource]) -> list[str]:
         """Return the members that a sync would wipe without a drain or a quorum check, except replaced instances."""
         joins = self.settings["joined_by"].values()
-        if not all(
-            step in context.results for step in joins
-        ):  # not every machine has joined, so nothing can be synced yet
+        if not all(step in context.results for step in joins):
+            # Nothing can be synced until every machine has joined.
             return []
         surplus = {node.id for node in nodes} - {uuid_of(context, step) for step in joins}
-        dropped = [one for one in machines if one.id in surplus]
-        instances = [one for one in dropped if any(is_at(one, address) for address in self.settings["cloud"])]
-        replaced = {one.id for one in away(context, instances)}
-        return [one.spec.network.hostname or one.id for one in dropped if one.id not in replaced]
+        dropped = [machine for machine in machines if machine.id in surplus]
+        instances = [
+            machine
+            for machine in dropped
+            if any(is_at(machine, address) for address in self.settings["cloud"])
+        ]
+        replaced = {machine.id for machine in away(context, instances)}
+        return [
+            machine.spec.network.hostname or machine.id for machine in dropped if machine.id not in replaced
+        ]
 
     @staticmethod
     def _other_sets(cluster: str, nodes: list[Resource]) -> list[str]:
@@ -222,25 +245,29 @@ class Cluster(Operation):
         return sorted(name for name in used if not name.startswith(f"{cluster}-{set_of('')}"))
 
     def _moved(self, cluster: str, nodes: list[Resource], machines: list[Resource]) -> list[str]:
-        """Gives the machines that the spec has in a class and Omni not in that one, or the other way round."""
+        """Return the machines whose machine class differs between the spec and Omni."""
         from meshlab.live.omni import resources as types
 
-        names = {one.id: one.spec.network.hostname for one in machines}
+        names = {machine.id: machine.spec.network.hostname for machine in machines}
         classes = self.settings.get("classes", {})
-        wanted = {name: f"{cluster}-{set_of(group)}" for name, group in classes.items()}
-        has = {
+        desired_sets = {name: f"{cluster}-{set_of(group)}" for name, group in classes.items()}
+        current_sets = {
             names.get(node.id): node.labels[types.LABEL_MACHINE_SET]
             if types.LABEL_BY_CLASS in node.labels
             else None
             for node in nodes
         }
-        return [name for name in self.settings["nodes"] if name in has and has[name] != wanted.get(name)]
+        return [
+            name
+            for name in self.settings["nodes"]
+            if name in current_sets and current_sets[name] != desired_sets.get(name)
+        ]
 
     def undo(self, context: Context) -> Result:
-        """Gives the cluster up.
+        """Delete the cluster.
 
-        Machines that are left out, and instances that are silent, are forgotten first: Omni would wait for them until
-        it can reset them. An instance's disk goes with it, in a later step.
+        Excluded machines and offline instances are unlinked first, or Omni would wait indefinitely to reset
+        them. A later step deletes each instance along with its disk.
         """
         from meshlab.live.omni import clusters
         from meshlab.live.omni import resources as types
@@ -248,32 +275,38 @@ class Cluster(Operation):
         left_out = self.settings.get("left_out", ())
         cloud = self.settings.get("cloud", ())
         with asking_omni(context, self.step.title, changing=True) as omni:
-            machines = [one for one in omni.machines() if one.spec.cluster == context.cluster]
-            instances = [one for one in machines if any(is_at(one, address) for address in cloud)]
-            given_up = {one.id for one in machines if any(is_at(one, address) for address in left_out)}
-            for id in sorted(given_up | {one.id for one in away(context, instances)}):
+            machines = [machine for machine in omni.machines() if machine.spec.cluster == context.cluster]
+            instances = [machine for machine in machines if any(is_at(machine, address) for address in cloud)]
+            excluded = {
+                machine.id for machine in machines if any(is_at(machine, address) for address in left_out)
+            }
+            for id in sorted(excluded | {machine.id for machine in away(context, instances)}):
                 omni.remove(types.LINK, id)
             clusters.delete(omni, context.cluster, self._waiting(context, omni))
         return {}
 
     def _waiting(self, context: Context, omni: OmniClient) -> Callable[[Callable[[], list[str]]], None]:
-        """Gives how to wait until Omni has cleaned up; who waits in vain is told for which machine."""
+        """Return a function that waits for Omni's teardown, and names the machines that block it."""
 
         def wait(still: Callable[[], list[str]]) -> None:
-            def gone() -> Probe:
-                left = still()
-                return Absent(f"Omni is still removing {', '.join(left[:3])}{silent()}") if left else Found()
+            def check_removed() -> Probe:
+                remaining = still()
+                return (
+                    Absent(f"Omni is still removing {', '.join(remaining[:3])}{describe_disconnected()}")
+                    if remaining
+                    else Found()
+                )
 
-            context.wait_until(gone, context.target.patience.deletion, self.step.title)
+            context.wait_until(check_removed, context.target.patience.deletion, self.step.title)
 
-        def silent() -> str:
-            given_up = self.settings.get("left_out", ())
+        def describe_disconnected() -> str:
+            excluded = self.settings.get("left_out", ())
             names = [
-                one.spec.network.hostname or one.id
-                for one in omni.machines()
-                if one.spec.cluster == context.cluster
-                and not one.spec.connected
-                and not any(is_at(one, address) for address in given_up)
+                machine.spec.network.hostname or machine.id
+                for machine in omni.machines()
+                if machine.spec.cluster == context.cluster
+                and not machine.spec.connected
+                and not any(is_at(machine, address) for address in excluded)
             ]
             if not names:
                 return ""
@@ -292,7 +325,7 @@ def _has_written(context: Context) -> bool:
 def _edits(
     changes: list[Change], authors: Mapping[tuple[str, str], Author], nodes: Mapping[str, Resource]
 ) -> Iterator[Edit]:
-    """Says where the cluster is not as its template says, and who has made it so where Omni tells."""
+    """Yield the differences from the template, with their author if Omni records one."""
     for change in changes:
         edits = differences(change)
         if author := authors.get((change.kind.name, change.id)):
@@ -302,7 +335,7 @@ def _edits(
 
 
 class Running(Waiting):
-    """Omni calls the cluster ready: every machine is configured, etcd and the Kubernetes API are healthy."""
+    """Wait until Omni reports that every machine is configured and that etcd and the Kubernetes API are healthy."""
 
     name = "omni.running"
     patience = "machine_running"
@@ -316,40 +349,46 @@ class Running(Waiting):
             for name, step in self.settings["joined_by"].items()
         }
         with asking_omni(context, self.step.title) as omni:
-            found = omni.find(types.CLUSTER_STATUS, context.cluster)
+            status = omni.find(types.CLUSTER_STATUS, context.cluster)
             machines = omni.resources(types.CLUSTER_MACHINE_STATUS, {types.LABEL_CLUSTER: context.cluster})
-        # Omni calls a cluster ready, too, for the moment in which its machines are not counted yet.
-        ready = {m.id for m in machines if m.spec.ready and m.spec.config_up_to_date}
-        if found is not None and found.spec.ready and ready >= names.keys():
-            return Found({"machines": found.spec.machines.total})
-        wrong = [
-            f"{names.get(m.id, m.id)}: {m.spec.last_config_error}"
-            for m in machines
-            if m.spec.last_config_error
+        # Omni also reports a cluster as ready briefly before it has counted the machines.
+        ready = {machine.id for machine in machines if machine.spec.ready and machine.spec.config_up_to_date}
+        if status is not None and status.spec.ready and ready >= names.keys():
+            return Found({"machines": status.spec.machines.total})
+        config_errors = [
+            f"{names.get(machine.id, machine.id)}: {machine.spec.last_config_error}"
+            for machine in machines
+            if machine.spec.last_config_error
         ]
-        if wrong:
-            raise StepFailed(f"{self.step.title}: machine config rejected: {'; '.join(wrong)}", "retry")
-        stages = [f"{names.get(m.id, m.id)} {_stage(m.spec)}" for m in machines if not m.spec.ready]
+        if config_errors:
+            raise StepFailed(
+                f"{self.step.title}: machine config rejected: {'; '.join(config_errors)}", "retry"
+            )
+        stages = [
+            f"{names.get(machine.id, machine.id)} {_stage(machine.spec)}"
+            for machine in machines
+            if not machine.spec.ready
+        ]
         return Absent(f"not ready: {', '.join(stages)}" if stages else "the cluster is not ready in Omni yet")
 
 
 def _stage(spec: Any) -> str:
     if not spec.config_up_to_date:
         return "has not applied its machine config yet"
-    word = spec.DESCRIPTOR.fields_by_name["stage"].enum_type.values_by_number[spec.stage].name
-    return str(word).lower().replace("_", " ")
+    stage_name = spec.DESCRIPTOR.fields_by_name["stage"].enum_type.values_by_number[spec.stage].name
+    return str(stage_name).lower().replace("_", " ")
 
 
 class Talosconfig(Operation):
-    """Our way to the machines, through Omni: no key is in it, each call is signed by our service account."""
+    """Store a talosconfig for Omni's proxy. It contains no key, because the service account signs each request."""
 
     name = "omni.talosconfig"
     repeatable = True
 
     def probe(self, context: Context) -> Probe:
-        kept = context.connections.talosconfig
-        mine = kept is not None and kept.through_omni and kept.cluster == context.cluster
-        return Found({"kept": TALOSCONFIG}) if mine else Absent()
+        stored = context.connections.talosconfig
+        matches_cluster = stored is not None and stored.through_omni and stored.cluster == context.cluster
+        return Found({"kept": TALOSCONFIG}) if matches_cluster else Absent()
 
     def perform(self, context: Context) -> Result:
         from meshlab.live.secret import Secret
@@ -369,14 +408,16 @@ class Kubeconfig(Operation):
     def probe(self, context: Context) -> Probe:
         from meshlab.live.kubeconfig import Kubeconfig as Credentials
 
-        kept = context.strongbox.get(KUBECONFIG)
-        if kept is None:
+        stored = context.strongbox.get(KUBECONFIG)
+        if stored is None:
             return Absent()
-        end = Credentials.read(kept).token_ends
-        soon = end is not None and end - datetime.now(UTC) < RENEWAL
-        said = f"expires on {end:%Y-%m-%d}" if end else ""
-        if soon:
-            return Found({"kept": KUBECONFIG}, (Edit("token", said, "renewed", f"the token {said}"),))
+        expires_at = Credentials.read(stored).token_ends
+        expires_soon = expires_at is not None and expires_at - datetime.now(UTC) < RENEWAL
+        expiry_text = f"expires on {expires_at:%Y-%m-%d}" if expires_at else ""
+        if expires_soon:
+            return Found(
+                {"kept": KUBECONFIG}, (Edit("token", expiry_text, "renewed", f"the token {expiry_text}"),)
+            )
         if self._rejected(context):
             edit = Edit("token", "revoked", "reissued", "Omni rejects the stored token (HTTP 401)")
             return Found({"kept": KUBECONFIG}, (edit,))
@@ -396,8 +437,8 @@ class Kubeconfig(Operation):
 
     def perform(self, context: Context) -> Result:
         with asking_omni(context, self.step.title) as omni:
-            made = omni.kubeconfig(context.cluster, "meshlab", [ADMINISTRATORS], TOKEN_LIFETIME)
-        context.strongbox.put(KUBECONFIG, made, replace=True)
+            kubeconfig = omni.kubeconfig(context.cluster, "meshlab", [ADMINISTRATORS], TOKEN_LIFETIME)
+        context.strongbox.put(KUBECONFIG, kubeconfig, replace=True)
         return {"kept": KUBECONFIG}
 
 

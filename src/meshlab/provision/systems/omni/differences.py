@@ -48,19 +48,19 @@ def _settings(item: Wanted | Resource | None) -> dict[str, Any]:
 
     if item is None:
         return {}
-    found = {f"label {key}": value for key, value in item.labels.items()}
-    found |= {f"annotation {key}": value for key, value in item.annotations.items()}
+    settings = {f"label {key}": value for key, value in item.labels.items()}
+    settings |= {f"annotation {key}": value for key, value in item.annotations.items()}
     if not isinstance(item.spec, types.CONFIG_PATCH.spec_class):
-        return found | dict(_flattened(MessageToDict(item.spec), ""))
+        return settings | dict(_flattened(MessageToDict(item.spec), ""))
     if item.spec.compressed_data:
-        return found | {"content": "compressed"}
+        return settings | {"content": "compressed"}
     for document in filter(None, yaml_text.load_all(item.spec.data)):
         if isinstance(document, Mapping):
             prefix = ".".join(str(document[key]) for key in ("kind", "name") if key in document)
-            found.update(_flattened(document, prefix))
+            settings.update(_flattened(document, prefix))
         else:  # the keys of an RFC 6902 patch do not show which values are secret
-            found["content"] = str(document)
-    return found
+            settings["content"] = str(document)
+    return settings
 
 
 def _flattened(value: Any, path: str) -> Iterator[tuple[str, Any]]:

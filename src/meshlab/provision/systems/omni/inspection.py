@@ -61,9 +61,11 @@ def check_image(
     schematic = machine.spec.schematic
     if machine.id in installed(omni):
         return CheckResult(check, "pass", f"Talos is already installed on {name}")
-    tokens = [one for one in omni.resources(types.JOIN_TOKEN) if boots_with(machine, one)]
-    deleted = not tokens and any(_PLAIN_TOKEN.search(unquote(one)) for one in schematic.kernel_args)
-    if deleted or any(not is_valid(one) and (renewed is None or one.id != renewed.id) for one in tokens):
+    tokens = [token for token in omni.resources(types.JOIN_TOKEN) if boots_with(machine, token)]
+    deleted = not tokens and any(_PLAIN_TOKEN.search(unquote(argument)) for argument in schematic.kernel_args)
+    if deleted or any(
+        not is_valid(token) and (renewed is None or token.id != renewed.id) for token in tokens
+    ):
         detail = f"the join token in the image of {name} is no longer valid, but is needed after installation"
         return CheckResult(
             check, "fail", detail, "run `meshlab media`; if the schematic changed, boot its image"
@@ -87,17 +89,19 @@ def check_image(
 
 
 def check_boot_version(omni: OmniClient, name: str, machine: Resource, wanted: str) -> CheckResult:
-    """Check that Omni would add a machine to a cluster of the `wanted` version (v1.10.4 ``version_compat.go``)."""
+    """Check that Omni would add a machine to a cluster of the `desired` version (v1.10.4 ``version_compat.go``)."""
     check = f"talos.version/{name}"
     booted = machine.spec.talos_version
-    has = numbers(booted)[:2]
-    needs = numbers(wanted)[:2]
+    booted_minor = numbers(booted)[:2]
+    desired_minor = numbers(wanted)[:2]
     fix = f"boot an image of Talos {wanted}"
     if machine.spec.schematic.in_agent_mode:
         return CheckResult(check, "pass", "the infrastructure provider chooses the image")
-    if not has:
+    if not booted_minor:
         return CheckResult(check, "unknown", f"Omni reports no Talos version for {name}", fix)
-    if has > needs or (has < min(needs, (1, 13)) and machine.id not in installed(omni)):
+    if booted_minor > desired_minor or (
+        booted_minor < min(desired_minor, (1, 13)) and machine.id not in installed(omni)
+    ):
         return CheckResult(
             check, "fail", f"{name} booted Talos {booted}, from which Omni cannot install {wanted}", fix
         )
@@ -157,16 +161,16 @@ def _refuse_other_disk(context: Context, omni: OmniClient, uuid: str, needs: Map
     for patch in [] if install_disks.uses_resources(omni) else omni.resources(types.CONFIG_PATCH):
         scope = patch.labels.get(types.LABEL_CLUSTER, ""), install_disks.machine_of(patch)
         applies = scope in ((context.cluster, ""), (context.cluster, uuid), ("", uuid))
-        ours = (
+        is_managed = (
             patch.id == f"000-cm-{uuid}-install-disk" or patch.labels.get(labelled.CLUSTER) == context.cluster
         )
-        if applies and not ours and patch.spec.compressed_data:
+        if applies and not is_managed and patch.spec.compressed_data:
             raise StepFailed(
                 f"config patch {patch.id} is compressed, so meshlab cannot tell whether it selects another install"
                 f" disk for {needs['hostname']}: delete the patch in Omni until Talos is installed",
                 "needs-you",
             )
-        if applies and not ours and install_disks.selected(patch) not in ("", needs["install_disk"]):
+        if applies and not is_managed and install_disks.selected(patch) not in ("", needs["install_disk"]):
             raise StepFailed(
                 f"config patch {patch.id} would install {needs['hostname']} on a disk other than"
                 f" {needs['install_disk']}: delete the patch in Omni",
@@ -188,7 +192,7 @@ def guard_installation(
     """
     names = {uuid_of(context, step): name for name, step in settings["joined_by"].items()}
     classes = {f"{context.cluster}-{group}" for group in settings.get("classes", {}).values()}
-    machines = {one.id: one for one in omni.machines()}
+    machines = {machine.id: machine for machine in omni.machines()}
     on_disk = installed(omni)
     for uuid, machine in machines.items():
         if uuid not in names and not machine.spec.cluster and machine.labels.get(labelled.CLASS) in classes:
@@ -212,8 +216,10 @@ def guard_installation(
                 )
         elif uuid in machines:
             needs = {"hostname": name, "install_disk": disk}
-            found = inspect(context, omni, machines[uuid], needs, settings["cluster"]["talos_version"])
-            context.say(f"{name}: {found}")
+            disk_description = inspect(
+                context, omni, machines[uuid], needs, settings["cluster"]["talos_version"]
+            )
+            context.say(f"{name}: {disk_description}")
         else:
             raise StepFailed(f"{name} ({uuid}) is no longer in Omni: {USE_MEDIA}", "needs-you")
         node = settings["nodes"][name]
@@ -237,7 +243,7 @@ def _changes_disk(change: Change, uuid: str) -> bool:
 
 
 class Inspected(Waiting):
-    """The machine at `address` is in the cluster, or passes `inspect` with the needs in `disks`.
+    """Check that the machine at `address` is in the cluster, or passes `inspect_machine` for the setting `disks`.
 
     It is looked up again, because one way to pass a failed inspection is to replace the machine.
     """
@@ -270,8 +276,8 @@ class Inspected(Waiting):
                 raise StepFailed(f"Omni has no machine at {self.settings['address']}: {USE_MEDIA}", "retry")
             needs = self.settings["disks"]
             talos = self.settings.get("talos", "")
-            found = "" if machine.spec.cluster else inspect(context, omni, machine, needs, talos)
-        return {"uuid": machine.id, "said": found}
+            disk_description = "" if machine.spec.cluster else inspect(context, omni, machine, needs, talos)
+        return {"uuid": machine.id, "said": disk_description}
 
 
 OPERATIONS = (Inspected,)

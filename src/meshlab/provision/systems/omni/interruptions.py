@@ -18,8 +18,11 @@ if TYPE_CHECKING:
 
 def running_nodes(omni: OmniClient, cluster: str, uuids: Mapping[str, str]) -> dict[str, Resource]:
     """Return the ``MachineSetNode`` of each configured machine. Both `uuids` and the result are keyed by name."""
-    nodes = {one.id: one for one in omni.resources(types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: cluster})}
-    configured = nodes.keys() & {one.id for one in omni.machines() if not one.spec.maintenance}
+    nodes = {
+        resource.id: resource
+        for resource in omni.resources(types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: cluster})
+    }
+    configured = nodes.keys() & {resource.id for resource in omni.machines() if not resource.spec.maintenance}
     return {name: nodes[uuid] for name, uuid in uuids.items() if uuid in configured}
 
 
@@ -42,16 +45,16 @@ def interrupted(change: Change, nodes: Mapping[str, Resource]) -> tuple[str, ...
     if change.kind is not types.CONFIG_PATCH:
         return ()
 
-    def texts(node: Resource) -> tuple[str | None, ...]:
-        """Return the patch as it applies to a node after and before the change; None if it is compressed."""
-        return tuple(
-            (None if patch.spec.compressed_data else str(patch.spec.data))
-            if patch is not None and _applies_to(patch, node)
-            else ""
-            for patch in (change.wanted, change.there)
-        )
+    def get_patch_text(patch: Wanted | Resource | None, node: Resource) -> str | None:
+        """Return a patch's text; empty if it does not apply to the node, and None if it is compressed."""
+        if patch is None or not _applies_to(patch, node):
+            return ""
+        return None if patch.spec.compressed_data else str(patch.spec.data)
 
-    by_node = {name: texts(node) for name, node in nodes.items()}
+    by_node = {
+        name: (get_patch_text(change.wanted, node), get_patch_text(change.there, node))
+        for name, node in nodes.items()
+    }
     disruptive = {
         (new, old)
         for new, old in set(by_node.values())

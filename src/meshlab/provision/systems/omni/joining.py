@@ -1,4 +1,4 @@
-"""How machines come to Omni: a token of their own for this cluster, and the look who has joined."""
+"""Create and revoke a cluster's Omni join token, and wait for machines to join."""
 
 from __future__ import annotations
 
@@ -25,17 +25,18 @@ RENEWAL = timedelta(hours=12)
 
 
 class JoinToken(Operation):
-    """A join token for this cluster alone, valid for two days.
+    """A join token for this cluster only, valid for two days.
 
-    Settings: the addresses that must join (`cloud`, `racked`), and `media` if a token is needed in any case.
+    Settings: `cloud` and `racked`, the EC2 and on-premises addresses that must join; `media` to always require
+    a token.
     """
 
     name = "omni.join-token"
     marks_resources = True
 
     def probe(self, context: Context) -> Probe:
-        kept = context.strongbox.get(JOIN_TOKEN)
-        if kept is None and self.step.intent != "remove":
+        stored = context.strongbox.get(JOIN_TOKEN)
+        if stored is None and self.step.intent != "remove":
             return Absent()
         with asking_omni(context, self.step.title) as omni:
             if self.step.intent == "remove":
@@ -44,12 +45,14 @@ class JoinToken(Operation):
             token = kept_token(context, omni)
             if token is not None and is_valid(token, RENEWAL):
                 return Found({"kept": JOIN_TOKEN})
-            if not (self.settings.get("media") or self._in_use(context, omni, token)) and self._all_in(
-                context, omni
-            ):
+            required = self.settings.get("media") or self._in_use(context, omni, token)
+            if not required and self._all_in(context, omni):
                 return Found({"kept": JOIN_TOKEN})
             after = "extended by two days" if self._renewable(context, omni, token) else "replaced"
-        before = "deleted" if token is None else "revoked" if token.spec.revoked else "expiring or expired"
+        if token is None:
+            before = "deleted"
+        else:
+            before = "revoked" if token.spec.revoked else "expiring or expired"
         return Found({"kept": JOIN_TOKEN}, (Edit("join token", before, after),))
 
     def creates(self, context: Context, omni: OmniClient) -> bool:
@@ -67,12 +70,13 @@ class JoinToken(Operation):
         return (str(role),) if role.status == "fail" else ()
 
     def _in_use(self, context: Context, omni: OmniClient, token: Resource | None) -> bool:
-        """Return whether a machine of the spec needs the token to come back from its installation."""
+        """Return whether a machine of the spec needs the token to rejoin after its installation."""
         on_disk = installed(omni)
         return token is not None and any(
-            boots_with(one, token) and (one.id not in on_disk or (one.spec.cluster and one.spec.maintenance))
-            for one in to_be_had(context, omni)
-            if any(is_at(one, address) for address in self.settings["racked"])
+            boots_with(machine, token)
+            and (machine.id not in on_disk or (machine.spec.cluster and machine.spec.maintenance))
+            for machine in to_be_had(context, omni)
+            if any(is_at(machine, address) for address in self.settings["racked"])
         )
 
     def _renewable(self, context: Context, omni: OmniClient, token: Resource | None) -> bool:
@@ -80,12 +84,14 @@ class JoinToken(Operation):
         return token is not None and (not token.spec.revoked or self._in_use(context, omni, token))
 
     def _all_in(self, context: Context, omni: OmniClient) -> bool:
-        """Whether nobody is still to join. An instance that is gone has to be replaced by one that is."""
+        """Return whether every machine has joined. A terminated instance counts as missing, as it will be replaced."""
         machines = to_be_had(context, omni)
         instances = living(context) if self.settings["cloud"] else {}
-        return all(known_as(machines, {"address": one}, "") for one in self.settings["racked"]) and all(
-            one in instances and known_as(machines, {"address": one}, instances[one])
-            for one in self.settings["cloud"]
+        return all(
+            known_as(machines, {"address": address}, "") for address in self.settings["racked"]
+        ) and all(
+            address in instances and known_as(machines, {"address": address}, instances[address])
+            for address in self.settings["cloud"]
         )
 
     def perform(self, context: Context) -> Result:
@@ -94,14 +100,14 @@ class JoinToken(Operation):
             if token is not None and self._renewable(context, omni, token):
                 omni.renew_join_token(Secret(token.id, name=JOIN_TOKEN), LIFETIME)
                 return {"kept": JOIN_TOKEN}
-            # One whose answer was lost is known to nobody, and would let machines in until it ends.
+            # A token whose create response was lost is not stored, but would admit machines until it expires.
             _revoke(context, omni)
-            made = omni.create_join_token(
+            new_token = omni.create_join_token(
                 _token_name(context.cluster, context.ownership.owner_id()), LIFETIME
             )
-            configuration = omni.join_config(made)
+            configuration = omni.join_config(new_token)
         context.strongbox.put(JOIN_CONFIG, configuration, replace=True)
-        context.strongbox.put(JOIN_TOKEN, made, replace=True)
+        context.strongbox.put(JOIN_TOKEN, new_token, replace=True)
         return {"kept": JOIN_TOKEN}
 
     def undo(self, context: Context) -> Result:
@@ -110,17 +116,17 @@ class JoinToken(Operation):
         return {}
 
     def never_happened(self, context: Context) -> bool:
-        return True  # another one is made, and this one revoked
+        return True  # a retry revokes any earlier token before creating one
 
 
 class TokenRevoked(Operation):
-    """The join token is revoked: who reads it in an instance's user data can do nothing with it."""
+    """Revoke the join token, so that the copy in EC2 user data is useless."""
 
     name = "omni.token-revoked"
     repeatable = True
 
     def probe(self, context: Context) -> Probe:
-        context.result("omni/join-token")  # before there is one, none lets machines in, and that says nothing
+        context.result("omni/join-token")  # having no valid token proves nothing before it was created
         with asking_omni(context, self.step.title) as omni:
             return Absent("the join token is still valid") if own_tokens(context, omni) else Found()
 
@@ -140,7 +146,7 @@ class TokenRevoked(Operation):
         """
         machines = {uuid_of(context, step) for step in self.step.needs if context.known(step, "uuid")}
         with asking_omni(context, self.step.title) as omni:
-            configured = {one.id for one in omni.machines() if not one.spec.maintenance}
+            configured = {machine.id for machine in omni.machines() if not machine.spec.maintenance}
             pending = sorted(machines - (installed(omni) & configured))
         hint = (
             "Check `omnictl get nodeuniquetokenstatuses`; a self-hosted Omni must not use legacy join tokens"
@@ -153,7 +159,9 @@ def installed(omni: OmniClient) -> set[str]:
     from meshlab.live.omni import resources as types
 
     return {
-        one.id for one in omni.resources(types.NODE_TOKEN_STATUS) if one.spec.state == one.spec.PERSISTENT
+        status.id
+        for status in omni.resources(types.NODE_TOKEN_STATUS)
+        if status.spec.state == status.spec.PERSISTENT
     }
 
 
@@ -161,18 +169,20 @@ def kept_token(context: Context, omni: OmniClient) -> Resource | None:
     """Return Omni's record of the token in the secret store. Its id is the secret."""
     from meshlab.live.omni import resources as types
 
-    kept = context.strongbox.get(JOIN_TOKEN)
-    if kept is None:
+    stored = context.strongbox.get(JOIN_TOKEN)
+    if stored is None:
         return None
     # Listed, because an error from a Get would quote the id.
-    return next((one for one in omni.resources(types.JOIN_TOKEN) if one.id == kept.reveal_text()), None)
+    return next(
+        (token for token in omni.resources(types.JOIN_TOKEN) if token.id == stored.reveal_text()), None
+    )
 
 
 def is_valid(token: Resource, margin: timedelta = timedelta()) -> bool:
     """Return whether a token admits machines, and still will after `margin`."""
     spec = token.spec
-    ends = spec.expiration_time.ToDatetime(tzinfo=UTC) if spec.HasField("expiration_time") else None
-    return not spec.revoked and (ends is None or ends > datetime.now(UTC) + margin)
+    expires_at = spec.expiration_time.ToDatetime(tzinfo=UTC) if spec.HasField("expiration_time") else None
+    return not spec.revoked and (expires_at is None or expires_at > datetime.now(UTC) + margin)
 
 
 def boots_with(machine: Resource, token: Resource) -> bool:
@@ -194,9 +204,9 @@ def _valid_for(omni: OmniClient, cluster: str) -> list[Resource]:
 
     prefixes = _token_name(cluster, ""), _legacy_token_name(cluster)
     return [
-        one
-        for one in omni.resources(types.JOIN_TOKEN)
-        if one.spec.name.startswith(prefixes) and is_valid(one)
+        token
+        for token in omni.resources(types.JOIN_TOKEN)
+        if token.spec.name.startswith(prefixes) and is_valid(token)
     ]
 
 
@@ -211,13 +221,13 @@ def own_tokens(context: Context, omni: OmniClient) -> list[str]:
     stored = context.strongbox.get(JOIN_TOKEN)
     names = {_token_name(context.cluster, owner) for owner in ownership.owner_ids}
 
-    def owned(token: Resource) -> bool:
+    def is_owned(token: Resource) -> bool:
         if token.spec.name in names or (stored is not None and token.id == stored.reveal_text()):
             return True
         legacy = token.spec.name == _legacy_token_name(context.cluster)
         return legacy and ownership.created_by_legacy_step("omni/join-token", token.created)
 
-    return [token.id for token in _valid_for(omni, context.cluster) if owned(token)]
+    return [token.id for token in _valid_for(omni, context.cluster) if is_owned(token)]
 
 
 def _revoke(context: Context, omni: OmniClient) -> None:
@@ -226,24 +236,24 @@ def _revoke(context: Context, omni: OmniClient) -> None:
 
 
 class Joined(Waiting):
-    """A machine has joined Omni; what it is called there is the result."""
+    """Wait until a machine has joined Omni. The result is its UUID."""
 
     name = "omni.joined"
     patience = "machine_maintenance"
 
     def look(self, context: Context) -> Probe:
-        made_by = list(self.settings["made_by"])
-        context.insist(*made_by)
-        instance = str(context.result(made_by[0])["id"]) if made_by else ""
+        launch_steps = list(self.settings["made_by"])
+        context.insist(*launch_steps)
+        instance = str(context.result(launch_steps[0])["id"]) if launch_steps else ""
         with asking_omni(context, self.step.title) as omni:
             machine = known_as(to_be_had(context, omni), self.settings, instance)
         if machine is None:
-            boots = "" if made_by else ": boot it from Omni installation media (see `meshlab media`)"
-            return Absent(f"no machine at {self.settings['address']} has joined Omni{boots}")
+            hint = "" if launch_steps else ": boot it from Omni installation media (see `meshlab media`)"
+            return Absent(f"no machine at {self.settings['address']} has joined Omni{hint}")
         if not machine.spec.connected:
             return Absent(f"{machine.id} has joined Omni but is disconnected")
         disk = str(self.settings["disk"])
-        disks = [one.linux_name for one in machine.spec.hardware.blockdevices]
+        disks = [device.linux_name for device in machine.spec.hardware.blockdevices]
         if disk and disks and disk not in disks:
             raise StepFailed(
                 f"{machine.id} at {self.settings['address']} has no disk {disk} (the spec's install disk); available"

@@ -1,4 +1,4 @@
-"""Machines that leave a cluster which goes on, and machines that Omni forgets."""
+"""Remove machines from a running cluster, and remove terminated instances from Omni."""
 
 from __future__ import annotations
 
@@ -13,22 +13,26 @@ from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, Step
 
 
 class Member(Operation):
-    """A machine as a part of its cluster in Omni; only to be taken away. Omni has it leave etcd, and wipes it.
+    """A machine's cluster membership, for removal only. Omni removes the machine from etcd and wipes it.
 
-    Settings: `address`, and `lost` where the machine is gone for good: Omni would wait until it can wipe it.
+    Settings: `address`; `lost` if the machine is permanently down, so that Omni does not wait to wipe it.
     """
 
     name = "omni.member"
 
     def probe(self, context: Context) -> Probe:
-        found = self._ids(context)
-        return Found({"machines": found}) if found else Absent()
+        uuids = self._ids(context)
+        return Found({"machines": uuids}) if uuids else Absent()
 
     def _ids(self, context: Context) -> list[str]:
         address = str(self.settings["address"])
         with asking_omni(context, self.step.title) as omni:
             machines = omni.machines()
-        return [one.id for one in machines if one.spec.cluster == context.cluster and is_at(one, address)]
+        return [
+            machine.id
+            for machine in machines
+            if machine.spec.cluster == context.cluster and is_at(machine, address)
+        ]
 
     def perform(self, context: Context) -> Result:
         raise StepFailed(f"{self.step.title}: only a bring-up plan can add machines")
@@ -40,32 +44,36 @@ class Member(Operation):
         ids = self._ids(context)
         owned = partial(may_delete, context.ownership)
 
-        def free() -> Probe:
+        def try_release() -> Probe:
             with asking_omni(context, self.step.title, changing=True) as omni:
                 if self.settings["lost"]:
-                    for id in ids:
-                        omni.remove(types.LINK, id)
-                left = [part for id in ids for part in clusters.release(omni, context.cluster, id, owned)]
-                # Of a machine that it forgets this is there longest.
-                held = any(omni.find(types.CLUSTER_MACHINE_STATUS, id) for id in ids)
-            if left:
-                return Absent(f"Omni is still removing {', '.join(left)}")
+                    for uuid in ids:
+                        omni.remove(types.LINK, uuid)
+                remaining = [
+                    part for uuid in ids for part in clusters.release(omni, context.cluster, uuid, owned)
+                ]
+                # The status is the last resource that Omni deletes for an unlinked machine.
+                has_status = any(omni.find(types.CLUSTER_MACHINE_STATUS, uuid) for uuid in ids)
+            if remaining:
+                return Absent(f"Omni is still removing {', '.join(remaining)}")
             return (
-                Absent("Omni is wiping the node") if held or self._ids(context) else Found({"machines": ids})
+                Absent("Omni is wiping the node")
+                if has_status or self._ids(context)
+                else Found({"machines": ids})
             )
 
-        return context.wait_until(free, context.target.patience.deletion, self.step.title)
+        return context.wait_until(try_release, context.target.patience.deletion, self.step.title)
 
 
 class Forgotten(Operation):
-    """Omni forgets machines that are gone for good; those in a rack stay joined, free for another cluster."""
+    """Omni's records of terminated instances, for removal only. On-premises machines stay registered for reuse."""
 
     name = "omni.forgotten"
     repeatable = True
 
     def probe(self, context: Context) -> Probe:
-        gone = self._gone(context)
-        return Found({"machines": gone}) if gone else Absent()
+        stale = self._gone(context)
+        return Found({"machines": stale}) if stale else Absent()
 
     def _gone(self, context: Context) -> list[str]:
         """Return our terminated or disconnected instances that are in no cluster. Other VPCs reuse the addresses."""
@@ -73,13 +81,13 @@ class Forgotten(Operation):
         with asking_omni(context, self.step.title) as omni:
             machines = omni.machines()
         instances = (
-            one
-            for one in machines
-            if one.spec.platform_metadata.instance_id in launched
-            and not one.spec.cluster
-            and any(is_at(one, address) for address in self.settings["addresses"])
+            machine
+            for machine in machines
+            if machine.spec.platform_metadata.instance_id in launched
+            and not machine.spec.cluster
+            and any(is_at(machine, address) for address in self.settings["addresses"])
         )
-        return [one.id for one in away(context, instances)]
+        return [machine.id for machine in away(context, instances)]
 
     def perform(self, context: Context) -> Result:
         return {}
@@ -87,13 +95,13 @@ class Forgotten(Operation):
     def undo(self, context: Context) -> Result:
         from meshlab.live.omni import resources as types
 
-        def left() -> Probe:
-            still = self._gone(context)
+        def try_unlink() -> Probe:
+            remaining = self._gone(context)
             with asking_omni(context, self.step.title, changing=True) as omni:
-                still = [id for id in still if not omni.remove(types.LINK, id)]
-            return Absent(f"Omni still lists {', '.join(still)}") if still else Found()
+                remaining = [uuid for uuid in remaining if not omni.remove(types.LINK, uuid)]
+            return Absent(f"Omni still lists {', '.join(remaining)}") if remaining else Found()
 
-        return context.wait_until(left, context.target.patience.deletion, self.step.title)
+        return context.wait_until(try_unlink, context.target.patience.deletion, self.step.title)
 
 
 OPERATIONS = (Member, Forgotten)

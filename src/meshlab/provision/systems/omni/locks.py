@@ -16,7 +16,7 @@ from meshlab.provision.systems.omni.ownership import cluster_names
 
 @dataclass(frozen=True)
 class Locks:
-    """The refusal for a locked cluster, and the refusal and addresses of each locked machine, by UUID."""
+    """The error message for a locked cluster, and the message and addresses of each locked machine, by UUID."""
 
     cluster: str = ""
     machines: dict[str, str] = field(default_factory=dict)
@@ -24,7 +24,6 @@ class Locks:
 
 
 def cluster_locks(context: Context) -> Locks:
-    """Read the locks of the cluster."""
     locked: set[str] = set()
     with asking_omni(context, "reading the locks in Omni") as omni:
         for name in cluster_names(context):
@@ -35,7 +34,7 @@ def cluster_locks(context: Context) -> Locks:
                 )
             nodes = omni.resources(types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: name})
             locked |= {node.id for node in nodes if types.LOCKED in node.annotations}
-        networks = {one.id: one.spec.network for one in omni.machines()} if locked else {}
+        networks = {machine.id: machine.spec.network for machine in omni.machines()} if locked else {}
     locks = Locks()
     for uuid in locked:
         network = networks.get(uuid)
@@ -43,5 +42,5 @@ def cluster_locks(context: Context) -> Locks:
         locks.machines[uuid] = (
             f"machine {name} is locked in Omni: to change it, run `omnictl cluster machine unlock {uuid}`"
         )
-        locks.addresses[uuid] = [one.partition("/")[0] for one in network.addresses] if network else []
+        locks.addresses[uuid] = [cidr.partition("/")[0] for cidr in network.addresses] if network else []
     return locks

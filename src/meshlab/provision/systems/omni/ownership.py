@@ -39,7 +39,7 @@ _MANAGED_FIELDS = {
         "upgrade_strategy_config",
     ),
 }
-"""The fields that a spec decides, of the types that have others too."""
+"""The fields that meshlab manages, for the types whose other fields it must preserve."""
 _SCOPE_LABELS = (types.LABEL_MACHINE_SET, types.LABEL_MACHINE, types.LABEL_CONTROL_PLANE, types.LABEL_WORKER)
 
 
@@ -63,27 +63,28 @@ def cluster_names(context: Context) -> list[str]:
 def omni_cluster(context: Context) -> list[LiveResource]:
     """Return the cluster that calls to or through Omni would reach, if it exists."""
     with asking_omni(context, "reading the cluster in Omni") as omni:
-        found = [omni.find(types.CLUSTER, name) for name in cluster_names(context)]
-    return [classify(context.ownership, cluster) for cluster in found if cluster is not None]
+        resources = [omni.find(types.CLUSTER, name) for name in cluster_names(context)]
+    return [classify(context.ownership, cluster) for cluster in resources if cluster is not None]
 
 
 def template_resources(context: Context, omni: OmniClient, settings: Mapping[str, Any]) -> list[LiveResource]:
     """Return the existing resources with the ids that a sync writes. This works before any machine has joined."""
     name = context.cluster
     groups = sorted(set(settings.get("classes", {}).values()))
-    named = [(types.CLUSTER, name)]
-    named += [
-        (types.MACHINE_SET, f"{name}-{one}") for one in ("control-planes", "workers", *map(set_of, groups))
+    keys = [(types.CLUSTER, name)]
+    keys += [
+        (types.MACHINE_SET, f"{name}-{suffix}")
+        for suffix in ("control-planes", "workers", *map(set_of, groups))
     ]
-    named += [(types.MACHINE_CLASS, f"{name}-{group}") for group in groups]
+    keys += [(types.MACHINE_CLASS, f"{name}-{group}") for group in groups]
     if "extensions" in settings:
-        named.append((types.EXTENSIONS, f"schematic-{name}"))
-    found = [omni.find(kind, id) for kind, id in named]
+        keys.append((types.EXTENSIONS, f"schematic-{name}"))
+    resources = [omni.find(kind, id) for kind, id in keys]
     for label in (types.LABEL_CLUSTER, labelled.CLUSTER):
         patches = omni.resources(types.CONFIG_PATCH, {label: name})
-        found += [patch for patch in patches if labelled.is_generated_patch(patch)]
+        resources += [patch for patch in patches if labelled.is_generated_patch(patch)]
     ownership = context.ownership
-    return [classify(ownership, item) for item in found if item is not None]
+    return [classify(ownership, item) for item in resources if item is not None]
 
 
 def preserving_others(context: Context, changes: Iterable[Change]) -> Iterator[Change]:
@@ -92,15 +93,15 @@ def preserving_others(context: Context, changes: Iterable[Change]) -> Iterator[C
 
     ownership = context.ownership
     for change in changes:
-        there = change.there
-        if there is None or change.kind is types.MACHINE_LABELS:
+        live = change.there
+        if live is None or change.kind is types.MACHINE_LABELS:
             yield change
         elif change.wanted is None:
-            if may_delete(ownership, there):
+            if may_delete(ownership, live):
                 yield change
-        elif change.kind is not types.INSTALL_DISK or there.spec != change.wanted.spec:
-            merged = _merged(change.wanted, there)
-            if not matches(merged, there):
+        elif change.kind is not types.INSTALL_DISK or live.spec != change.wanted.spec:
+            merged = _merged(change.wanted, live)
+            if not matches(merged, live):
                 yield replace(change, wanted=merged)
 
 

@@ -19,5 +19,7 @@ _SUFFIX = "-registries"
 def patches(context: Context, machines: Iterable[str]) -> list[Wanted]:
     """Return a patch with the target's registry logins for each machine UUID; none without logins."""
     documents = auth_documents(context.target.registry_auth_file)
-    made = (labelled.patch(context.cluster, uuid, documents.reveal()) for uuid in machines if documents)
-    return [replace(patch, id=patch.id + _SUFFIX) for patch in made]
+    machine_patches = (
+        labelled.patch(context.cluster, uuid, documents.reveal()) for uuid in machines if documents
+    )
+    return [replace(patch, id=patch.id + _SUFFIX) for patch in machine_patches]

@@ -1,4 +1,4 @@
-"""The cluster template of a topology: what Omni is asked for, as ``omnictl cluster template`` takes it too."""
+"""Render a topology as an Omni cluster template, in the format of ``omnictl cluster template``."""
 
 from __future__ import annotations
 
@@ -25,16 +25,17 @@ Document = dict[str, Any]
 
 
 def template(settings: Mapping[str, Any], machines: Mapping[str, str]) -> str:
-    """Writes the template.
+    """Return the cluster template as YAML.
 
     Parameters
     ----------
     settings
-        Of the step: `cluster` and, by name, `nodes`, as for configurations that we send ourselves; `disk_encryption`,
-        with keys that Omni keeps; and where they are said `backup_every` (seconds), `extensions`, `workers_at_once`,
-        `classes` (by the name of a worker that of its group).
+        The step's settings: `cluster` and `nodes` (by name), as in direct mode, and `disk_encryption` (Omni
+        stores the
+        keys). Optional: `backup_every` (seconds), `extensions`, `workers_at_once` and `classes` (group by
+        worker name).
     machines
-        By name, the UUID by which Omni knows a machine.
+        The Omni UUID of each machine, by name.
     """
     cluster = cluster_settings(settings)
     nodes = {name: node_settings({"node": node}) for name, node in settings["nodes"].items()}
@@ -42,15 +43,15 @@ def template(settings: Mapping[str, Any], machines: Mapping[str, str]) -> str:
     classes = settings.get("classes", {})
     nodes = {name: node for name, node in nodes.items() if name not in classes}
 
-    def ids(role: str) -> list[str]:
+    def list_uuids(role: str) -> list[str]:
         return [machines[name] for name, node in nodes.items() if node.role == role]
 
     features: Document = {"diskEncryption": True} if settings["disk_encryption"] else {}
     if "backup_every" in settings:
         features["backupConfiguration"] = {"interval": f"{settings['backup_every']}s"}
     strategies = {
-        f"{word}Strategy": {"type": "Rolling", "rolling": {"maxParallelism": settings["workers_at_once"]}}
-        for word in ("update", "upgrade")
+        f"{action}Strategy": {"type": "Rolling", "rolling": {"maxParallelism": settings["workers_at_once"]}}
+        for action in ("update", "upgrade")
         if "workers_at_once" in settings
     }
     documents: list[Document] = [
@@ -63,14 +64,16 @@ def template(settings: Mapping[str, Any], machines: Mapping[str, str]) -> str:
             **({"systemExtensions": list(settings["extensions"])} if "extensions" in settings else {}),
             **_patches(of_all(cluster)),
         },
-        {"kind": "ControlPlane", "machines": ids("controlplane"), **_patches(of_masters(cluster))},
-        {"kind": "Workers", "machines": ids("worker"), **strategies},
+        {"kind": "ControlPlane", "machines": list_uuids("controlplane"), **_patches(of_masters(cluster))},
+        {"kind": "Workers", "machines": list_uuids("worker"), **strategies},
     ]
     for group in sorted(set(classes.values())):
-        chosen = {"name": f"{cluster.name}-{group}", "size": "unlimited"}
-        documents.append({"kind": "Workers", "name": set_of(group), "machineClass": chosen, **strategies})
+        machine_class = {"name": f"{cluster.name}-{group}", "size": "unlimited"}
+        documents.append(
+            {"kind": "Workers", "name": set_of(group), "machineClass": machine_class, **strategies}
+        )
     for name, node in nodes.items():
-        # An image of a cloud is installed already: Omni finds its disk, whatever the spec calls it.
+        # Cloud images are preinstalled, so Omni finds the disk regardless of its name in the spec.
         install = {"install": {"disk": node.install_disk}} if node.install_disk else {}
         documents.append(
             {
@@ -84,41 +87,43 @@ def template(settings: Mapping[str, Any], machines: Mapping[str, str]) -> str:
 
 
 def set_of(group: str) -> str:
-    """Gives the name of the workers of a class in the template."""
+    """Return the template's name for the worker set of a machine class."""
     return f"class-{group}"
 
 
 def beside(settings: Mapping[str, Any], machines: Mapping[str, str]) -> list[Wanted]:
-    """Gives what the template needs and cannot say; the parameters are its own."""
+    """Return the machine classes, patches and labels that a template cannot express. See `render_template`."""
     cluster = settings["cluster"]["name"]
     classes = settings.get("classes", {})
-    found = [labelled.machine_class(cluster, f"{cluster}-{group}") for group in sorted(set(classes.values()))]
+    resources = [
+        labelled.machine_class(cluster, f"{cluster}-{group}") for group in sorted(set(classes.values()))
+    ]
     for name, uuid in machines.items():
         if name in classes:
             node = node_settings({"node": settings["nodes"][name]})
-            own = of_machine(node)
-            own[0]["machine"] |= {"install": {"disk": node.install_disk}} if node.install_disk else {}
-            found.append(labelled.patch(cluster, uuid, yaml_text.dump_all(own)))
-        found.append(
+            documents = of_machine(node)
+            documents[0]["machine"] |= {"install": {"disk": node.install_disk}} if node.install_disk else {}
+            resources.append(labelled.patch(cluster, uuid, yaml_text.dump_all(documents)))
+        resources.append(
             labelled.labels(cluster, uuid, name, f"{cluster}-{classes[name]}" if name in classes else "")
         )
-    return found
+    return resources
 
 
 def _patches(documents: list[Document]) -> Document:
-    """Gives the one patch with its text as it is to be kept: what others write of the same data may be another text."""
+    """Return one patch, already serialized, because another tool might serialize the same data differently."""
     return {"patches": [{"name": "meshlab", "inline": yaml_text.dump_all(documents)}]} if documents else {}
 
 
 def of_all(cluster: ClusterSettings) -> list[Document]:
-    """Gives what all machines of a cluster have in common."""
+    """Return the config documents that apply to every machine."""
     service = {"endpoint": cluster.discovery_endpoint} if cluster.discovery_endpoint else {}
     machine: Document = {}
     if cluster.kubespan is not None and not minor(cluster.talos_version).mesh_document:
         machine["network"] = {"kubespan": kubespan(cluster.kubespan)}
     if cluster.time_servers:
         machine["time"] = {"servers": list(cluster.time_servers)}
-    first = ({"machine": machine} if machine else {}) | {
+    main_document = ({"machine": machine} if machine else {}) | {
         "cluster": {
             "network": {
                 "cni": cluster.pod_network,
@@ -128,11 +133,11 @@ def of_all(cluster: ClusterSettings) -> list[Document]:
             "discovery": {"enabled": cluster.discovery, "registries": {"service": service}},
         }
     }
-    return [first, *shared_documents(cluster)]
+    return [main_document, *shared_documents(cluster)]
 
 
 def of_masters(cluster: ClusterSettings) -> list[Document]:
-    """Gives what a person decided of the control plane, if anything; workers refuse what it says."""
+    """Return the user's control-plane settings, if any. Workers would reject them."""
     content: Document = {}
     if etcd := etcd_settings(cluster):
         content["etcd"] = etcd
@@ -144,7 +149,7 @@ def of_masters(cluster: ClusterSettings) -> list[Document]:
 
 
 def of_machine(node: NodeSettings) -> list[Document]:
-    """Gives what one machine has of its own."""
+    """Return the config documents that are specific to one machine."""
     machine: Document = {"nodeLabels": dict(node.labels), **taint_settings(node)}
     if node.sysctls:
         machine["sysctls"] = dict(node.sysctls)

@@ -1,4 +1,4 @@
-"""Another certificate authority for a cluster of Omni's: it is asked for once, then Omni goes three times round.
+"""Rotate a CA through Omni. After one request, Omni reconfigures every machine in three phases.
 
 Source: siderolabs/omni v1.10.4, ``omni/controllers/omni/secrets/rotation_status.go`` and
 ``client/pkg/omnictl/cluster/secret/rotate.go``.
@@ -20,27 +20,27 @@ if TYPE_CHECKING:
 
 
 def last_request(context: Context, what: str, of: str) -> str:
-    """Gives the version of the last request for another authority of ``talos`` or ``kubernetes``; nothing if none."""
+    """Return the resource version of the last ``talos`` or ``kubernetes`` rotation request; empty if none."""
     from meshlab.live.omni import resources as types
 
     with asking_omni(context, what) as omni:
-        found = omni.find(types.ROTATE[of], context.cluster)
-    return found.version if found else ""
+        resource = omni.find(types.ROTATE[of], context.cluster)
+    return resource.version if resource else ""
 
 
 def _status(omni: OmniClient, cluster: str, what: str) -> Resource:
     from meshlab.live.omni import resources as types
 
-    found = omni.find(types.ROTATION_STATUS, cluster)
-    if found is None:
+    resource = omni.find(types.ROTATION_STATUS, cluster)
+    if resource is None:
         raise StepFailed(f"{what}: Omni has no CAs to rotate for {cluster}")
-    return found
+    return resource
 
 
 class Authority(Operation):
-    """Omni was asked for another authority since the plan was made, by whomever.
+    """Request a CA rotation, unless anyone has requested one since the plan was made.
 
-    Settings: `of` (``talos``, ``kubernetes``); `after`, the `last_request` by then.
+    Settings: `of` (``talos`` or ``kubernetes``); `after`, the version of the last request at planning time.
     """
 
     name = "omni.authority"
@@ -54,7 +54,7 @@ class Authority(Operation):
         )
 
     def unmet(self, context: Context) -> tuple[str, ...]:
-        """Refuses where Omni would stop half-way, or is on its way already."""
+        """Reject a rotation if one is in progress, or if an unready cluster would stall it."""
         from meshlab.live.omni import resources as types
 
         with asking_omni(context, self.step.title) as omni:
@@ -72,38 +72,41 @@ class Authority(Operation):
         from meshlab.live.omni import resources as types
 
         kind = types.ROTATE[self.settings["of"]]
-        # Only what changes has a new version; omnictl changes the first.
-        when = {"timestamp": str(int(time.time())), "meshlab-after": self.settings["after"]}
+        # The resource version changes only with the content. omnictl also updates `timestamp`.
+        annotations = {"timestamp": str(int(time.time())), "meshlab-after": self.settings["after"]}
         with asking_omni(context, self.step.title, changing=True) as omni:
-            there = omni.find(kind, context.cluster)
-            if there is None:
-                omni.create(kind, context.cluster, kind.spec_class(), annotations=when)
-            elif there.version == self.settings["after"]:
-                omni.update(there, there.spec, annotations={**there.annotations, **when})
+            existing = omni.find(kind, context.cluster)
+            if existing is None:
+                omni.create(kind, context.cluster, kind.spec_class(), annotations=annotations)
+            elif existing.version == self.settings["after"]:
+                omni.update(existing, existing.spec, annotations={**existing.annotations, **annotations})
         return {}
 
 
 class Rotated(Waiting):
-    """Omni has taken the last request up, and is through with it. Settings: those of `Authority`; `machines`."""
+    """Wait until Omni has completed the latest request. Settings: those of `RequestCaRotation`, and `machines`."""
 
     name = "omni.rotated"
 
     def look(self, context: Context) -> Probe:
         from meshlab.live.omni import resources as types
 
-        of = self.settings["of"]
-        asked = last_request(context, self.step.title, of)
+        component = self.settings["of"]
+        request_version = last_request(context, self.step.title, component)
         with asking_omni(context, self.step.title) as omni:
             status = _status(omni, context.cluster, self.step.title)
-        if asked == self.settings["after"] or status.annotations.get(types.ROTATED[of]) != asked:
+        if (
+            request_version == self.settings["after"]
+            or status.annotations.get(types.ROTATED[component]) != request_version
+        ):
             return Absent("Omni has not started the CA rotation yet")
-        said = ", ".join(filter(None, (status.spec.status, status.spec.step, status.spec.error)))
-        return Absent(f"Omni: {said}") if status.spec.phase else Found({"request": asked})
+        progress = ", ".join(filter(None, (status.spec.status, status.spec.step, status.spec.error)))
+        return Absent(f"Omni: {progress}") if status.spec.phase else Found({"request": request_version})
 
     def perform(self, context: Context) -> Result:
-        """Waits for as long as every machine may take in each of the three turns."""
-        deadline = 3 * int(self.settings["machines"]) * context.target.patience.kubernetes_api
-        return context.wait_until(lambda: self.probe(context), deadline, self.step.title)
+        """Wait long enough for every machine to pass through all three phases."""
+        timeout_s = 3 * int(self.settings["machines"]) * context.target.patience.kubernetes_api
+        return context.wait_until(lambda: self.probe(context), timeout_s, self.step.title)
 
 
 OPERATIONS = (Authority, Rotated)

@@ -1,4 +1,4 @@
-"""Omni's part of the plans: machines join it, a template asks for the cluster, and everything goes through it."""
+"""Plan steps for an Omni-managed cluster: join the machines, sync the template and fetch credentials."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from meshlab.provision.systems.talos.steps import BOOT, INSTALL, MESH, RESET, VO
 CALL = Takes(1.0, 0.5, 0.2)
 READY = Takes(300.0, 0.4, 15.0)
 JOIN_TOKEN = "omni/join-token"
-"""The step after which machines can join; instances are told how in their user data."""
+"""The step after which machines can join. EC2 instances receive the token in their user data."""
 KUBECONFIG = "omni/kubeconfig"
 
 
 def omni_steps(draft: Draft) -> None:
-    """Adds the steps from an account with Omni to a cluster that it calls ready; nothing in direct mode."""
+    """Add the steps from the account check to a ready cluster. Does nothing in direct mode."""
     if draft.mode != "omni":
         return
     topology = draft.topology
@@ -31,7 +31,11 @@ def omni_steps(draft: Draft) -> None:
         )
     token_steps(draft)
     joined = {machine.name: _joined(draft, machine) for machine in topology.machines}
-    inspected = [_inspected(draft, m, joined[m.name]) for m in topology.machines if m not in draft.cloud]
+    inspected = [
+        _inspected(draft, machine, joined[machine.name])
+        for machine in topology.machines
+        if machine not in draft.cloud
+    ]
     cluster = draft.add(
         "omni/cluster",
         "omni.cluster",
@@ -43,7 +47,7 @@ def omni_steps(draft: Draft) -> None:
         reads=tuple(joined.values()),
         settings={
             "joined_by": joined,
-            # Omni names the machines and its own door in the API server's certificate by itself.
+            # Omni adds the machines and its proxy to the API server's certificate.
             "cluster": cluster_settings(draft) | {"api_cert_sans": list(topology.settings.cert_sans)},
             "disk_encryption": bool(topology.orchestrator and topology.orchestrator.disk_encryption),
             **_wishes(topology.orchestrator),
@@ -122,8 +126,8 @@ def token_steps(draft: Draft, *, media: bool = False) -> None:
         CALL,
         account,
         settings={
-            "cloud": [m.address for m in draft.cloud],
-            "racked": [m.address for m in topology.machines if m not in draft.cloud],
+            "cloud": [machine.address for machine in draft.cloud],
+            "racked": [machine.address for machine in topology.machines if machine not in draft.cloud],
             **({"media": True} if media else {}),
         },
         natural_key="secret store; token name in Omni",
@@ -148,24 +152,24 @@ def _inspected(draft: Draft, machine: Machine, joined: str) -> str:
 
 
 def _wishes(omni: Orchestrator | None) -> dict[str, Any]:
-    """Gives what a spec asks of Omni beyond its defaults."""
+    """Return the spec's Omni options that differ from the defaults."""
     if omni is None:
         return {}
     at_once = omni.workers_at_once if omni.workers_at_once > 1 else 0
-    said = {
+    options = {
         "backup_every": int(omni.backup_every),
         "extensions": list(omni.extensions),
         "workers_at_once": at_once,
     }
-    return {key: value for key, value in said.items() if value}
+    return {key: value for key, value in options.items() if value}
 
 
 def _classes(topology: Topology) -> dict[str, Any]:
-    """Gives the workers that a machine class takes, each with its group; masters are always named one by one."""
-    masters = {machine.name for machine in topology.control_plane}
+    """Return the group of each worker in a machine class. Control-plane nodes are always listed individually."""
+    control_plane = {machine.name for machine in topology.control_plane}
     groups = [group for group in topology.of(MachineGroup) if group.technology == "machine-class"]
     classes = {
-        name: group.name for group in reversed(groups) for name in group.machines if name not in masters
+        name: group.name for group in reversed(groups) for name in group.machines if name not in control_plane
     }
     return {"classes": classes} if classes else {}
 
@@ -175,30 +179,30 @@ def _node(draft: Draft, machine: Machine) -> dict[str, Any]:
 
 
 def _joined(draft: Draft, machine: Machine) -> str:
-    made_by = (f"aws/{machine.name}",) if machine in draft.cloud else ()
+    launch_steps = (f"aws/{machine.name}",) if machine in draft.cloud else ()
     return draft.add(
         f"omni/{machine.name}-joined",
         "omni.joined",
         f"Wait for {machine.name} to join Omni",
         "The instance joins Omni at boot, with the join token in its EC2 user data."
-        if made_by
+        if launch_steps
         else "Boot the machine from Omni media; see `meshlab media`.",
-        BOOT if made_by else INSTALL,
+        BOOT if launch_steps else INSTALL,
         JOIN_TOKEN,
         *draft.started(machine),
-        reads=made_by,
+        reads=launch_steps,
         settings={
             "address": machine.address,
-            "made_by": list(made_by),
+            "made_by": list(launch_steps),
             "disk": _node(draft, machine)["install_disk"],
         },
-        natural_key=f"instance ID in Omni; {machine.address}" if made_by else machine.address,
-        effects=() if made_by else (Effect(machine.name, after=State.BOOTING),),
+        natural_key=f"instance ID in Omni; {machine.address}" if launch_steps else machine.address,
+        effects=() if launch_steps else (Effect(machine.name, after=State.BOOTING),),
     )
 
 
 def _group(draft: Draft, *after: str) -> None:
-    """Adds the waits for etcd's voters and the mesh: Omni calls a cluster ready without asking for either."""
+    """Add waits for the etcd voters and the KubeSpan mesh. Omni's readiness covers neither."""
     machines = draft.topology.machines
     draft.add(
         "talos/etcd-voters",
@@ -219,17 +223,20 @@ def _group(draft: Draft, *after: str) -> None:
         MESH,
         *after,
         reads=("omni/talosconfig",),
-        settings={"machines": {m.name: m.address for m in machines}, "reached_by": ["omni/talosconfig"]},
+        settings={
+            "machines": {machine.name: machine.address for machine in machines},
+            "reached_by": ["omni/talosconfig"],
+        },
         effects=(Effect("mesh", after=State.UP),),
     )
 
 
 def omni_removal(draft: Draft) -> None:
-    """Adds the steps that give the cluster up in Omni; it resets the machines."""
+    """Add the step that deletes the cluster in Omni, which resets its machines."""
     if draft.mode != "omni":
         return
     before = [step.id for step in draft.steps]
-    dead = [m.address for m in draft.topology.machines if m.name in draft.left_out]
+    excluded = [machine.address for machine in draft.topology.machines if machine.name in draft.left_out]
     draft.add(
         "remove/omni/cluster",
         "omni.cluster",
@@ -239,7 +246,7 @@ def omni_removal(draft: Draft) -> None:
         *before,
         system="omni",
         intent="remove",
-        settings={"left_out": dead, "cloud": [machine.address for machine in draft.cloud]},
+        settings={"left_out": excluded, "cloud": [machine.address for machine in draft.cloud]},
         natural_key=f"the cluster {draft.topology.name} in Omni",
         effects=tuple(
             Effect(machine.name, during=State.BOOTING, after=State.DOWN)
@@ -263,7 +270,7 @@ def left_in_omni(draft: Draft) -> list[str]:
 
 
 def omni_gone(draft: Draft) -> None:
-    """Adds the steps that leave nothing of ours in Omni: no token, and no machine that is gone for good."""
+    """Add the steps that revoke the remaining join tokens and remove terminated instances from Omni."""
     if draft.mode != "omni":
         return
     before = draft.ends

@@ -1,4 +1,4 @@
-"""Omni: what its steps do, its part of the plans, how long they take, what is proven of it."""
+"""Register the Omni operations and plan steps."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Another Talos or Kubernetes for a cluster of Omni's: it is asked for once, then Omni goes from machine to machine.
+"""Upgrade Talos or Kubernetes through Omni: request the version, then track Omni's rollout.
 
-Source: siderolabs/omni v1.10.4, ``omni/controllers/omni/talosupgrade/status.go`` (masters first, one machine at a time,
-the next one when all are ready), ``talos/lifecycle/manager.go`` (drained, then rebooted) and
+Source: siderolabs/omni v1.10.4, ``omni/controllers/omni/talosupgrade/status.go`` (control plane first, one
+machine at a time, continuing when all are ready), ``talos/lifecycle/manager.go`` (drain, then reboot) and
 ``kubernetes_upgrade_status.go``.
 """
 
@@ -21,13 +21,13 @@ from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, Step
 from meshlab.provision.systems.talos.cluster_operations import patiently
 
 RUNNING = 4
-"""Of ``ClusterMachineStatusSpec.Stage``."""
+"""A value of ``ClusterMachineStatusSpec.Stage``."""
 DONE = 2
-"""Of the phases of both upgrades."""
+"""The final phase of both Talos and Kubernetes upgrades."""
 ROLLING = 1
-"""Of the strategies of a machine set; by any other one a single machine goes at a time."""
+"""The only machine set strategy that can upgrade several machines at once."""
 TRIES = 2
-"""After so many reboots with the Talos that it had, a machine does not boot the other one."""
+"""After this many reboots into the old Talos version, the new one is considered unbootable."""
 NOT_FROM_FACTORY = (
     "Omni upgrades an image that was not built by Image Factory with the stock installer, which has no extensions."
     " Reinstall the machine from an Image Factory image first"
@@ -36,7 +36,7 @@ NOT_FROM_FACTORY = (
 
 
 class Version(Operation):
-    """The cluster in Omni has another version. Settings: `software` (``talos``, ``kubernetes``) and `version`."""
+    """Set the cluster's version in Omni. Settings: `software` (``talos`` or ``kubernetes``) and `version`."""
 
     name = "omni.version"
 
@@ -45,18 +45,20 @@ class Version(Operation):
         return f"{self.settings['software']}_version"
 
     def probe(self, context: Context) -> Probe:
-        there = getattr(self._cluster(context).spec, self._field)
-        asked = f"v{there}" == self.settings["version"]
-        return Found({"version": f"v{there}"}) if asked else Absent(f"the version in Omni is v{there}")
+        current = getattr(self._cluster(context).spec, self._field)
+        requested = f"v{current}" == self.settings["version"]
+        return (
+            Found({"version": f"v{current}"}) if requested else Absent(f"the version in Omni is v{current}")
+        )
 
     def _cluster(self, context: Context) -> Any:
         from meshlab.live.omni import resources as types
 
         with asking_omni(context, self.step.title) as omni:
-            found = omni.find(types.CLUSTER, context.cluster)
-        if found is None:
+            cluster = omni.find(types.CLUSTER, context.cluster)
+        if cluster is None:
             raise StepFailed(f"{self.step.title}: Omni has no cluster {context.cluster}")
-        return found
+        return cluster
 
     def unmet(self, context: Context) -> tuple[str, ...]:
         if problem := unmanaged(self.settings["software"], self.settings["version"]):
@@ -67,7 +69,7 @@ class Version(Operation):
         if self.settings["software"] != "talos":
             return
         with asking_omni(context, self.step.title) as omni:
-            members = [one for one in omni.machines() if one.spec.cluster == context.cluster]
+            members = [machine for machine in omni.machines() if machine.spec.cluster == context.cluster]
         for member in members:
             name = member.spec.network.hostname or member.id
             if member.spec.schematic.invalid:
@@ -76,38 +78,42 @@ class Version(Operation):
                 yield f"Omni has not read the system extensions of {name}"
 
     def _parallel_control_plane(self, context: Context) -> tuple[str, ...]:
-        """Refuses where Omni would take several masters down at once: somebody has allowed it that."""
+        """Reject an upgrade strategy that lets Omni take down several control-plane nodes at once."""
         from meshlab.live.omni import resources as types
 
-        of_masters = {types.LABEL_CLUSTER: context.cluster, types.LABEL_CONTROL_PLANE: ""}
+        control_plane_labels = {types.LABEL_CLUSTER: context.cluster, types.LABEL_CONTROL_PLANE: ""}
         with asking_omni(context, self.step.title) as omni:
-            sets = omni.resources(types.MACHINE_SET, of_masters)
-        rolling = [one.spec for one in sets if one.spec.upgrade_strategy == ROLLING]
-        most = max((spec.upgrade_strategy_config.rolling.max_parallelism for spec in rolling), default=0)
-        if most < 2:
+            sets = omni.resources(types.MACHINE_SET, control_plane_labels)
+        rolling = [machine_set.spec for machine_set in sets if machine_set.spec.upgrade_strategy == ROLLING]
+        max_parallel = max(
+            (spec.upgrade_strategy_config.rolling.max_parallelism for spec in rolling), default=0
+        )
+        if max_parallel < 2:
             return ()
-        return (f"Omni may upgrade {most} control-plane nodes at once: limit its `upgradeStrategy` to one",)
+        return (
+            f"Omni may upgrade {max_parallel} control-plane nodes at once: limit its `upgradeStrategy` to one",
+        )
 
     def perform(self, context: Context) -> Result:
-        there = self._cluster(context)
-        setattr(there.spec, self._field, str(self.settings["version"]).removeprefix("v"))
+        cluster = self._cluster(context)
+        setattr(cluster.spec, self._field, str(self.settings["version"]).removeprefix("v"))
         with asking_omni(context, self.step.title, changing=True) as omni:
-            omni.update(there, there.spec)
+            omni.update(cluster, cluster.spec)
         return {"version": self.settings["version"]}
 
 
 @dataclass(frozen=True)
 class _Seen:
-    """One look at Omni.
+    """The state of an upgrade at one poll of Omni.
 
     Parameters
     ----------
-    states, runs
-        By the machine's name, how it is (``ClusterMachineStatusSpec``), and the Talos that it runs.
+    states, talos_versions
+        The ``ClusterMachineStatusSpec`` and running Talos version of each machine, by name.
     names
-        By Omni's id of a machine.
+        Machine names by UUID.
     upgrade
-        How Omni says that the upgrade stands; None where it says nothing yet.
+        Omni's upgrade status; None if there is none yet.
     """
 
     states: Mapping[str, Any]
@@ -120,12 +126,12 @@ class _Seen:
 
     @property
     def finished(self) -> str:
-        """The version to which Omni has brought the whole cluster; empty while it is at work."""
+        """The version of the last completed upgrade; empty while one is in progress."""
         done = self.upgrade is not None and self.upgrade.phase == DONE
         return f"v{self.upgrade.last_upgrade_version}" if done else ""
 
     def told(self) -> Iterator[str]:
-        """Gives what Omni says, with machines by their names."""
+        """Yield Omni's status and error messages, with machine names in place of UUIDs."""
         if self.upgrade is not None:
             text = ", ".join(filter(None, (self.upgrade.status, self.upgrade.step, self.upgrade.error)))
             for id, name in self.names.items():
@@ -139,12 +145,12 @@ class _Seen:
 
 @dataclass
 class Following:
-    """What Omni does to the machines of a cluster while it upgrades them, from look to look.
+    """Tracks the progress of an Omni upgrade across polls.
 
     Parameters
     ----------
     step
-        Its settings: `software`, `version`, and `machines`, the address of each by its name.
+        Settings: `software`, `version`, and `machines` (addresses by name).
     """
 
     step: Step
@@ -152,31 +158,35 @@ class Following:
     left: int = 0
     """How many machines do not run the version yet."""
     away: dict[str, tuple[float, float]] = field(default_factory=dict)
-    """When each machine that was rebooted was seen away, in Unix time."""
+    """The start and end of each rebooted machine's observed downtime, in Unix time."""
     _gone: dict[str, float] = field(default_factory=dict)
     _in_vain: dict[str, int] = field(default_factory=dict)
 
     def look(self, context: Context) -> Probe:
-        """Looks once.
+        """Check once whether the upgrade is complete.
 
         Raises
         ------
         StepFailed
-            A machine comes back again and again with the version that it had.
+            A machine has repeatedly rolled back to its old version.
         """
-        talos = self.step.settings["software"] == "talos"
-        wanted = str(self.step.settings["version"])
-        seen = self._seen(context, talos)
+        is_talos = self.step.settings["software"] == "talos"
+        desired = str(self.step.settings["version"])
+        snapshot = self._seen(context, is_talos)
         machines = self.step.settings["machines"]
-        if talos:
-            self._note(seen, wanted)
-        over = [name for name in machines if seen.ready(name) and (not talos or seen.runs[name] == wanted)]
-        self.left = len(machines) - len(over)
-        if not self.left and seen.finished == wanted:
-            away = {name: list(span) for name, span in self.away.items()}
-            return Found({"machines": len(machines), "away": away})
-        count = f"{len(over)} of {len(machines)} " + (f"run {wanted}" if talos else "are ready")
-        return Absent("; ".join([count, *seen.told()]))
+        if is_talos:
+            self._note(snapshot, desired)
+        upgraded = [
+            name
+            for name in machines
+            if snapshot.ready(name) and (not is_talos or snapshot.runs[name] == desired)
+        ]
+        self.left = len(machines) - len(upgraded)
+        if not self.left and snapshot.finished == desired:
+            downtime = {name: list(span) for name, span in self.away.items()}
+            return Found({"machines": len(machines), "away": downtime})
+        count = f"{len(upgraded)} of {len(machines)} " + (f"run {desired}" if is_talos else "are ready")
+        return Absent("; ".join([count, *snapshot.told()]))
 
     def _seen(self, context: Context, talos: bool) -> _Seen:
         from meshlab.live.omni import resources as types
@@ -184,37 +194,40 @@ class Following:
         kind = types.TALOS_UPGRADE_STATUS if talos else types.KUBERNETES_UPGRADE_STATUS
         with asking_omni(context, self.step.title) as omni:
             upgrade = omni.find(kind, context.cluster)
-            mine = {types.LABEL_CLUSTER: context.cluster}
-            states = {one.id: one.spec for one in omni.resources(types.CLUSTER_MACHINE_STATUS, mine)}
-            joined = [one for one in omni.machines() if one.id in states]
-        found = {
-            name: one
+            cluster_labels = {types.LABEL_CLUSTER: context.cluster}
+            states = {
+                machine.id: machine.spec
+                for machine in omni.resources(types.CLUSTER_MACHINE_STATUS, cluster_labels)
+            }
+            joined = [machine for machine in omni.machines() if machine.id in states]
+        by_name = {
+            name: machine
             for name, address in self.step.settings["machines"].items()
-            for one in joined
-            if is_at(one, address)
+            for machine in joined
+            if is_at(machine, address)
         }
         return _Seen(
-            {name: states[one.id] for name, one in found.items()},
-            {name: f"v{one.spec.talos_version.removeprefix('v')}" for name, one in found.items()},
-            {one.id: name for name, one in found.items()},
+            {name: states[machine.id] for name, machine in by_name.items()},
+            {name: f"v{machine.spec.talos_version.removeprefix('v')}" for name, machine in by_name.items()},
+            {machine.id: name for name, machine in by_name.items()},
             upgrade.spec if upgrade is not None else None,
         )
 
     def _note(self, seen: _Seen, wanted: str) -> None:
-        """Notes who is away, and who is back with which version."""
+        """Record each machine's downtime, and count the reboots that ended on the old version."""
         now = self.clock()
-        runs = seen.runs
+        versions = seen.runs
         for name, spec in seen.states.items():
             if spec.stage != RUNNING:
                 self._gone.setdefault(name, now)
             elif spec.ready and name in self._gone:
                 self.away[name] = self._gone.pop(name), now
-                if runs[name] != wanted:
+                if versions[name] != wanted:
                     self._in_vain[name] = self._in_vain.get(name, 0) + 1
         for name, count in self._in_vain.items():
-            if count >= TRIES and runs.get(name, wanted) != wanted:
+            if count >= TRIES and versions.get(name, wanted) != wanted:
                 raise StepFailed(
-                    f"{self.step.title}: {name} rolled back to Talos {runs[name]} {count} times because {wanted}"
+                    f"{self.step.title}: {name} rolled back to Talos {versions[name]} {count} times because {wanted}"
                     " fails to boot. To stop Omni's retries, restore the previous version in Omni; check the node's"
                     " console for the cause",
                     "needs-you",
@@ -222,33 +235,33 @@ class Following:
 
 
 def follow(step: Step, context: Context, meanwhile: Callable[[], str] | None = None) -> Result:
-    """Waits until Omni is done; each machine may take as long as one that boots.
+    """Wait until Omni has finished. The boot timeout restarts whenever another machine completes.
 
     Parameters
     ----------
-    meanwhile
-        Called at every look; gives what else is missing, in words. Whoever asks that tells of nothing else.
+    on_poll
+        Called at every poll to describe what else is pending. Its text replaces Omni's progress message.
     """
-    following = Following(step)
-    patience = context.target.patience.machine_running
-    left = len(step.settings["machines"]) + 1
+    tracker = Following(step)
+    timeout_s = context.target.patience.machine_running
+    remaining = len(step.settings["machines"]) + 1
 
-    def news() -> Probe:
+    def check_progress() -> Probe:
         missing = meanwhile() if meanwhile else ""
-        probe = following.look(context)
-        if isinstance(probe, Absent) and following.left < left:
-            return Found({"left": following.left})
+        probe = tracker.look(context)
+        if isinstance(probe, Absent) and tracker.left < remaining:
+            return Found({"left": tracker.left})
         return Absent(missing) if missing or (meanwhile and not isinstance(probe, Found)) else probe
 
     while True:
-        result = context.wait_until(lambda: patiently(news), patience, step.title)
+        result = context.wait_until(lambda: patiently(check_progress), timeout_s, step.title)
         if "left" not in result:
             return result
-        left = int(result["left"])
+        remaining = int(result["left"])
 
 
 class Upgraded(Waiting):
-    """Omni has brought every machine to the version. Settings: those of `Following`."""
+    """Wait until Omni has upgraded every machine. Settings: those of `UpgradeTracker`."""
 
     name = "omni.upgraded"
 

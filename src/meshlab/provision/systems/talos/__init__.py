@@ -1,1 +1,5 @@
-"""Talos: what its steps do, its part of the plans, how long they take, what is proven of it."""
+"""Provisioning through the Talos API: machine configs, disks, the etcd bootstrap, reboots and upgrades.
+
+Start with `steps`, which builds this part of a plan. `configuration` and `cluster_operations` contain the main
+operations.
+"""

@@ -1,4 +1,4 @@
-"""Looks at machines over the Talos API, errors turned into reactions."""
+"""Read-only Talos API queries that operations share, and translation of Talos errors."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Reaction, StepFailed, Unreachable
 
 SILENCE = ("UNAVAILABLE", "DEADLINE_EXCEEDED", "RESOURCE_EXHAUSTED")
-"""gRPC codes that leave a question open: nobody answered, or had no time for it."""
+"""gRPC codes of an unreachable or overloaded node."""
 LOOK_S = 4.0
-"""Deadline of a look at one machine, in seconds; a machine without power is silent, not an error."""
+"""The timeout for probing one machine. A powered-off machine times out instead of returning an error."""
 
 
 @contextmanager
 def talos_errors(what: str, *, changing: bool = False) -> Iterator[None]:
-    """Turns a Talos error into what the executor does about it (facts: talos-omni-kubespan 1.8)."""
+    """Convert Talos errors to `StepFailed`. Set `changing` for writes, whose outcome a lost response leaves unknown."""
     from meshlab.live.talos.errors import TalosError
 
     try:
@@ -34,17 +34,16 @@ def talos_errors(what: str, *, changing: bool = False) -> Iterator[None]:
             reaction = "unknown" if changing else "retry"
         elif error.code in ("FAILED_PRECONDITION", "RESOURCE_EXHAUSTED", "ABORTED"):
             reaction = "retry"
-        silent = error.code in SILENCE
-        said = f"no response from {error.node}" if silent and not changing else f"{what}: {error}"
-        raise StepFailed(said, reaction, silent=silent) from None
+        unresponsive = error.code in SILENCE
+        message = f"no response from {error.node}" if unresponsive and not changing else f"{what}: {error}"
+        raise StepFailed(message, reaction, silent=unresponsive) from None
 
 
 @dataclass(frozen=True)
 class Answer:
-    """What a machine says when it is asked in one way; true where it answered.
+    """The result of a Talos version request; truthy if it succeeded.
 
-    ``refusal`` is why it does not speak with us although it is there: credentials that have expired, or that are not of
-    its cluster.
+    ``refusal`` is the error of a reachable machine that rejects the credentials as expired or from another cluster.
     """
 
     version: str = ""
@@ -55,7 +54,7 @@ class Answer:
 
 
 def answers(context: Context, address: str, *, maintenance: bool) -> Answer:
-    """Asks a machine for its Talos version, with the cluster's credentials or as one in maintenance mode."""
+    """Request a machine's Talos version, with the cluster's credentials or through the maintenance API."""
     from meshlab.live.talos.errors import TalosError
 
     try:
@@ -68,9 +67,9 @@ def answers(context: Context, address: str, *, maintenance: bool) -> Answer:
 
 
 def not_heard(context: Context, address: str, known: Answer, fresh: Answer) -> Unreachable:
-    """Says why a machine could not be asked, with credentials (`known`) or without (`fresh`).
+    """Explain why a machine answered neither the authenticated nor the insecure request.
 
-    Only one that refuses both is there and not ours; one that refuses the first alone has no configuration yet.
+    The credentials are blamed only if both were rejected. An unconfigured machine rejects just the first.
     """
     if not (known.refusal and fresh.refusal):
         return Unreachable(f"no response from {address}")
@@ -80,28 +79,28 @@ def not_heard(context: Context, address: str, known: Answer, fresh: Answer) -> U
 
 
 def _why_refused(context: Context) -> str:
-    """Says what that can be, by the day on which our credentials end."""
+    """Return the likely cause of rejected credentials, based on their expiry date."""
     from meshlab.live.talos.pki import expiry
 
     config = context.connections.talosconfig
     if config is None or not config.certificate:
         return "the machine belongs to another cluster"
-    end = expiry(config.certificate)
-    if end < datetime.now(UTC):
-        return f"the credentials expired on {end:%Y-%m-%d}; `meshlab apply` renews them without node access"
+    expires_at = expiry(config.certificate)
+    if expires_at < datetime.now(UTC):
+        return f"the credentials expired on {expires_at:%Y-%m-%d}; `meshlab apply` renews them without node access"
     return (
-        f"the credentials are valid until {end:%Y-%m-%d}, so the machine belongs to another cluster, or its clock or"
-        " yours is wrong"
+        f"the credentials are valid until {expires_at:%Y-%m-%d}, so the machine belongs to another cluster, or its"
+        " clock or yours is wrong"
     )
 
 
 def unconfigured(context: Context, settings: Mapping[str, Any]) -> list[str]:
-    """Gives the addresses of the machines that are known to have no configuration; nobody needs to ask there."""
+    """Return the addresses of machines that are known to be unconfigured, and so need not be queried."""
     return [address for address, step in settings.get("configured_by", {}).items() if step in context.absent]
 
 
 def etcd_state(context: Context, address: str) -> str:
-    """Gives the state of a control plane's etcd service (``Preparing``, ``Running``, …).
+    """Return the state of a control-plane node's etcd service, such as ``Preparing`` or ``Running``.
 
     Raises
     ------
@@ -114,12 +113,12 @@ def etcd_state(context: Context, address: str) -> str:
 
 
 def etcd_members(context: Context, address: str, *, insist: bool = False) -> list[Any]:
-    """Gives the etcd members that one control plane's own etcd lists; none where it does not run or has no quorum.
+    """Return the members that one node's etcd lists; empty if it is not running or has no quorum.
 
     Raises
     ------
     StepFailed
-        Nobody answers at that address, and the caller insists on an answer.
+        There is no route to the node, or it is unresponsive and `require_response` is set.
     """
     from meshlab.live.talos.errors import TalosError
 
@@ -135,28 +134,29 @@ def etcd_members(context: Context, address: str, *, insist: bool = False) -> lis
 
 
 def peer_hosts(member: Any) -> frozenset[str]:
-    """Gives the addresses at which the others reach an etcd member, IPv6 ones without brackets."""
+    """Return the hosts of an etcd member's peer URLs. IPv6 addresses have no brackets."""
     return frozenset(urlsplit(str(url)).hostname or "" for url in member.peer_urls)
 
 
 def member_of(listed: Sequence[Any], name: str | None, address: str) -> Any:
-    """Gives a master's member: by address and name, else by one of them, for it may meet its peers at another address.
+    """Return a node's etcd member, or None. Match by address and name, then by address, then by name.
 
-    A member has no name before it has started.
+    A member may advertise a different peer address, and has no name until it has started.
     """
-    there = [one for one in listed if address in peer_hosts(one)]
-    named = [one for one in listed if one.hostname == name]
-    return next(iter([one for one in there if one in named] or there or named), None)
+    by_address = [member for member in listed if address in peer_hosts(member)]
+    by_name = [member for member in listed if member.hostname == name]
+    by_both = [member for member in by_address if member in by_name]
+    return next(iter(by_both or by_address or by_name), None)
 
 
 def id_of(member: Any) -> str:
-    """Gives a member's id as etcd's programs write it."""
+    """Return a member's ID in hexadecimal, as etcd's tools print it."""
     return f"{member.id:016x}"
 
 
 @dataclass(frozen=True)
 class Stranger:
-    """A member of etcd that is no master of the spec; one that never started has its id for a name."""
+    """An etcd member that is not a control-plane node of the spec. If it never started, its name is its ID."""
 
     id: str
     name: str
@@ -166,7 +166,7 @@ class Stranger:
 
 @dataclass(frozen=True)
 class Roll:
-    """Who is in an etcd with its quorum, as the master at `serving` lists them; masters by their addresses."""
+    """The etcd membership that the node at `source_address` reports. `members` and `voters` are addresses."""
 
     serving: str
     members: tuple[str, ...]
@@ -175,23 +175,33 @@ class Roll:
 
 
 def roll(context: Context, masters: Mapping[str, str]) -> Roll | None:
-    """Gives who is in etcd, by the names and addresses of the masters; None where none of them has a quorum."""
-    for serving in masters.values():
-        if listed := etcd_members(context, serving):
+    """Read the membership from the first node that has quorum, if any. `control_plane` maps names to addresses."""
+    for source_address in masters.values():
+        if members := etcd_members(context, source_address):
             break
     else:
         return None
-    own = {at: one for name, at in masters.items() if (one := member_of(listed, name, at)) is not None}
-    strangers = tuple(
-        Stranger(id_of(one), one.hostname or id_of(one), min(peer_hosts(one), default=""), one.is_learner)
-        for one in listed
-        if one not in own.values()
+    by_address = {}
+    for name, address in masters.items():
+        member = member_of(members, name, address)
+        if member is not None:
+            by_address[address] = member
+    unknown = tuple(
+        Stranger(
+            id_of(member),
+            member.hostname or id_of(member),
+            min(peer_hosts(member), default=""),
+            member.is_learner,
+        )
+        for member in members
+        if member not in by_address.values()
     )
-    return Roll(serving, tuple(own), tuple(at for at, one in own.items() if not one.is_learner), strangers)
+    voters = tuple(address for address, member in by_address.items() if not member.is_learner)
+    return Roll(source_address, tuple(by_address), voters, unknown)
 
 
 def peers_up(context: Context, address: str) -> tuple[int, float]:
-    """Gives how many KubeSpan peers of a machine are up, and the Unix time of the newest handshake."""
+    """Return the number of a machine's KubeSpan peers that are up, and the Unix time of the latest handshake."""
     from meshlab.live.talos.resources import KUBESPAN_PEER_STATUS
 
     with talos_errors("checking KubeSpan"), context.connections.talos(address, timeout_s=LOOK_S) as client:
@@ -201,5 +211,5 @@ def peers_up(context: Context, address: str) -> tuple[int, float]:
 
 
 def _handshake(peer: Any) -> float:
-    stamp = getattr(peer.spec, "last_handshake_time", None)
-    return float(stamp.seconds) if stamp is not None else 0.0
+    timestamp = getattr(peer.spec, "last_handshake_time", None)
+    return float(timestamp.seconds) if timestamp is not None else 0.0

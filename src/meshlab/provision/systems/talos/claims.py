@@ -1,4 +1,4 @@
-"""What is proven of the machines, etcd and the mesh on the running cluster, claim by claim."""
+"""The Talos, etcd and KubeSpan checks that `meshlab verify` runs against a live cluster."""
 
 from __future__ import annotations
 
@@ -14,21 +14,21 @@ _STAGE_RUNNING = 4
 
 def etcd_quorum(context: Context, subject: Subject) -> Iterator[Claim]:
     """etcd has a leader and the voters in the spec."""
-    wanted = sorted(m["name"] for m in subject.masters)
+    expected = sorted(machine["name"] for machine in subject.masters)
     members = etcd_members(context, subject.masters[0]["address"], insist=True)
-    voters = sorted(m.hostname for m in members if not m.is_learner)
-    places = subject.places(wanted)
-    spread = ", one per zone" if len(set(places)) == len(places) else " in their specified zones"
+    voters = sorted(member.hostname for member in members if not member.is_learner)
+    zones = subject.places(expected)
+    spread = ", one per zone" if len(set(zones)) == len(zones) else " in their specified zones"
     yield Claim(
-        f"etcd has {len(wanted)} voters{spread}",
+        f"etcd has {len(expected)} voters{spread}",
         f"voters {', '.join(voters)} in {', '.join(dict.fromkeys(subject.places(voters)))}",
-        voters == wanted,
+        voters == expected,
     )
     leaders = set()
-    for master in subject.masters:
+    for node in subject.masters:
         with (
             talos_errors("etcd status"),
-            context.connections.talos(master["address"], timeout_s=LOOK_S) as client,
+            context.connections.talos(node["address"], timeout_s=LOOK_S) as client,
         ):
             leaders.add(int(client.etcd_status().leader))
     yield Claim(
@@ -40,22 +40,29 @@ def etcd_quorum(context: Context, subject: Subject) -> Iterator[Claim]:
 
 def talos_api(context: Context, subject: Subject) -> Iterator[Claim]:
     """The Talos API requires a client certificate, and every node runs the spec's Talos version."""
-    asked = {m["name"]: answers(context, m["address"], maintenance=False) for m in subject.machines}
-    known = [name for name, answer in asked.items() if answer]
-    if context.connections.through_omni:  # from here nobody reaches the machines themselves
+    replies = {
+        machine["name"]: answers(context, machine["address"], maintenance=False)
+        for machine in subject.machines
+    }
+    responding = [name for name, reply in replies.items() if reply]
+    if context.connections.through_omni:  # the machines are not directly reachable
         yield Claim(
             "the Talos API is reachable through Omni",
-            f"{len(known)} of {len(subject.machines)} nodes respond",
-            len(known) == len(subject.machines),
+            f"{len(responding)} of {len(subject.machines)} nodes respond",
+            len(responding) == len(subject.machines),
         )
     else:
-        yield _closed_to_others(context, subject, known)
-    running = {name: answer.version for name, answer in asked.items()}
+        yield _closed_to_others(context, subject, responding)
+    running = {name: reply.version for name, reply in replies.items()}
     yield versions_claim("machine", "Talos", str(subject.parts["talos"]["version"]), running)
 
 
 def _closed_to_others(context: Context, subject: Subject, known: list[str]) -> Claim:
-    open_to_all = [m["name"] for m in subject.machines if answers(context, m["address"], maintenance=True)]
+    open_to_all = [
+        machine["name"]
+        for machine in subject.machines
+        if answers(context, machine["address"], maintenance=True)
+    ]
     return Claim(
         "the Talos API requires the cluster's client certificate",
         f"{len(known)} of {len(subject.machines)} nodes respond with the certificate, {len(open_to_all)} without",
@@ -65,7 +72,11 @@ def _closed_to_others(context: Context, subject: Subject, known: list[str]) -> C
 
 def machines_ready(context: Context, subject: Subject) -> Iterator[Claim]:
     """Talos reports every node running and ready."""
-    unready = [f"{m['name']}: {why}" for m in subject.machines if (why := _not_ready(context, m["address"]))]
+    unready = [
+        f"{machine['name']}: {reason}"
+        for machine in subject.machines
+        if (reason := _not_ready(context, machine["address"]))
+    ]
     count = f"{len(subject.machines) - len(unready)} of {len(subject.machines)}"
     yield Claim("Talos reports every node running and ready", "; ".join([count, *unready]), not unready)
 
@@ -75,7 +86,7 @@ def _not_ready(context: Context, address: str) -> str:
 
     with talos_errors("machine status"), context.connections.talos(address, timeout_s=LOOK_S) as client:
         spec = client.get(MACHINE_STATUS, "machine").spec
-    unmet = ", ".join(f"{one.name} ({one.reason})" for one in spec.status.unmet_conditions)
+    unmet = ", ".join(f"{condition.name} ({condition.reason})" for condition in spec.status.unmet_conditions)
     if spec.stage != _STAGE_RUNNING:
         return unmet or "not in the running stage"
     return "" if spec.status.ready else unmet or "not ready"
@@ -83,12 +94,12 @@ def _not_ready(context: Context, address: str) -> str:
 
 def mesh(context: Context, subject: Subject) -> Iterator[Claim]:
     """The KubeSpan mesh is full."""
-    wanted = len(subject.machines) - 1
-    up = {m["name"]: peers_up(context, m["address"])[0] for m in subject.machines}
+    expected = len(subject.machines) - 1
+    up = {machine["name"]: peers_up(context, machine["address"])[0] for machine in subject.machines}
     yield Claim(
-        f"the KubeSpan mesh is full: {wanted} peers up on each of {len(up)} machines",
+        f"the KubeSpan mesh is full: {expected} peers up on each of {len(up)} machines",
         ", ".join(f"{name} {count}" for name, count in up.items()),
-        all(count == wanted for count in up.values()),
+        all(count == expected for count in up.values()),
     )
 
 

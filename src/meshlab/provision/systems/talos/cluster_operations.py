@@ -1,4 +1,4 @@
-"""The machines together: etcd founded once, its voters, the kubeconfig, the mesh."""
+"""Cluster-wide Talos operations: bootstrap etcd, manage its members, fetch the kubeconfig and wait for KubeSpan."""
 
 from __future__ import annotations
 
@@ -25,29 +25,29 @@ _REPAIR = "To repair etcd membership, run `meshlab apply --repair-members`"
 
 
 class ReadyToBootstrap(Waiting):
-    """Every control plane has its configuration, and its etcd waits for somebody to found the cluster."""
+    """Wait until every control-plane node is configured and its etcd is awaiting bootstrap or running."""
 
     name = "talos.ready-to-bootstrap"
     patience = "machine_running"
 
     def look(self, context: Context) -> Probe:
-        if late := unconfigured(context, self.settings):
-            return Absent(f"{', '.join(late)}: not configured yet")
+        if pending := unconfigured(context, self.settings):
+            return Absent(f"{', '.join(pending)}: not configured yet")
         states = {address: etcd_state(context, address) for address in self.settings["control_plane"]}
-        waiting = [a for a, state in states.items() if state not in ("Preparing", "Running")]
-        if waiting:
-            return Absent(
-                f"etcd on {', '.join(waiting)} is not ready: " + ", ".join(states[a] for a in waiting)
-            )
+        unready = {
+            address: state for address, state in states.items() if state not in ("Preparing", "Running")
+        }
+        if unready:
+            return Absent(f"etcd on {', '.join(unready)} is not ready: " + ", ".join(unready.values()))
         return Found({"etcd": states})
 
 
 class Bootstrap(Operation):
-    """Founds the cluster's etcd, on one machine, once in the cluster's life.
+    """Bootstrap etcd on one node, exactly once.
 
-    Nothing in Talos stops a second machine from founding a second cluster. So: the machine is chosen in the plan,
-    every control plane must show an etcd that waits and no member list anywhere, and after an unclear answer only
-    that same machine is asked again - it answers ALREADY_EXISTS if it is done (facts: live-bringup 1.9).
+    Talos does not prevent a second node from bootstrapping a second cluster. The plan therefore fixes the node,
+    and every control-plane node must be awaiting bootstrap and list no members. After an unknown outcome, only
+    the same node is retried. It returns ALREADY_EXISTS if the first call succeeded.
     """
 
     name = "talos.bootstrap"
@@ -55,19 +55,25 @@ class Bootstrap(Operation):
     repeatable = True
 
     def probe(self, context: Context) -> Probe:
-        late = unconfigured(context, self.settings)
-        addresses = [address for address in self.settings["control_plane"] if address not in late]
-        lists = {address: etcd_members(context, address) for address in addresses}
-        clusters = {frozenset(member.id for member in members) for members in lists.values() if members}
+        pending = unconfigured(context, self.settings)
+        addresses = [address for address in self.settings["control_plane"] if address not in pending]
+        members_by_node = {address: etcd_members(context, address) for address in addresses}
+        clusters = {
+            frozenset(member.id for member in members) for members in members_by_node.values() if members
+        }
         if len(clusters) > 1 and not frozenset.intersection(*clusters):
             raise StepFailed(
                 "found two separate etcd clusters: "
-                + "; ".join(f"{a} lists {len(m)} members" for a, m in lists.items() if m)
+                + "; ".join(
+                    f"{address} lists {len(members)} members"
+                    for address, members in members_by_node.items()
+                    if members
+                )
                 + ". Reset the nodes of the unwanted cluster, then resume",
                 "needs-you",
             )
         if clusters:
-            return Found({"members": max(len(members) for members in lists.values())})
+            return Found({"members": max(len(members) for members in members_by_node.values())})
         states = {address: etcd_state(context, address) for address in addresses}
         if all(state == "Preparing" for state in states.values()):
             return Absent("etcd is not bootstrapped yet")
@@ -95,15 +101,15 @@ class Bootstrap(Operation):
         return Found({"members": len(members)}) if members else Absent("no etcd member is listed yet")
 
     def never_happened(self, context: Context) -> bool:
-        # The probe said Absent only because all control planes answered, wait, and list nobody; and the call goes
-        # to the same machine again.
+        # The probe returns Absent only if every control-plane node is awaiting bootstrap and lists no members.
+        # The retry also goes to the same node.
         return True
 
 
 class EtcdVoters(Waiting):
-    """All control planes are voters of one etcd: learners are promoted one at a time, and do not count before.
+    """Wait until all control-plane nodes are voters of one etcd cluster. Learners are promoted one at a time.
 
-    Settings: `control_plane`, their addresses; `without`, name and address of a master that must be no member.
+    Settings: `control_plane`, their addresses; `without`, the name and address of a node that must not be a member.
     """
 
     name = "talos.etcd-voters"
@@ -111,66 +117,74 @@ class EtcdVoters(Waiting):
 
     def look(self, context: Context) -> Probe:
         context.insist(*self.settings.get("reached_by", ()))
-        if late := unconfigured(context, self.settings):
-            return Absent(f"{', '.join(late)}: not configured yet")
-        wanted = len(self.settings["control_plane"])
-        seen: dict[str, frozenset[int]] = {}
+        if pending := unconfigured(context, self.settings):
+            return Absent(f"{', '.join(pending)}: not configured yet")
+        expected = len(self.settings["control_plane"])
+        ids_by_node: dict[str, frozenset[int]] = {}
         for address in self.settings["control_plane"]:
             members = etcd_members(context, address, insist=True)
             # A member has no name before it has started for the first time.
-            learners = [m.hostname or ", ".join(m.peer_urls) for m in members if m.is_learner]
-            gone = list(self.settings.get("without", ()))
-            if any({member.hostname, *peer_hosts(member)}.intersection(gone) for member in members):
-                return Absent(f"{gone[0]} is still a member of etcd")
-            if len(members) < wanted:
-                return Absent(f"{address} lists {len(members)} of {wanted} etcd members", _REPAIR)
+            learners = [
+                member.hostname or ", ".join(member.peer_urls) for member in members if member.is_learner
+            ]
+            removed = list(self.settings.get("without", ()))
+            if any({member.hostname, *peer_hosts(member)}.intersection(removed) for member in members):
+                return Absent(f"{removed[0]} is still a member of etcd")
+            if len(members) < expected:
+                return Absent(f"{address} lists {len(members)} of {expected} etcd members", _REPAIR)
             if learners:
                 return Absent(f"{', '.join(learners)} is still an etcd learner", _REPAIR)
-            seen[address] = frozenset(member.id for member in members)
-        if len(set(seen.values())) > 1:
+            ids_by_node[address] = frozenset(member.id for member in members)
+        if len(set(ids_by_node.values())) > 1:
             return Absent("the control-plane nodes disagree on etcd membership")
         with (
             talos_errors(self.step.title),
-            context.connections.talos(next(iter(seen)), timeout_s=LOOK_S) as client,
+            context.connections.talos(next(iter(ids_by_node)), timeout_s=LOOK_S) as client,
         ):
             leader = int(client.etcd_status().leader)
-        return Found({"voters": wanted}) if leader else Absent("etcd has no leader yet")
+        return Found({"voters": expected}) if leader else Absent("etcd has no leader yet")
 
 
 def renewal(certificate: str) -> tuple[Edit, ...]:
-    """Gives the edit that renews a certificate of ours, in the month before its end and after it; none before."""
+    """Return a renewal diff if a certificate has expired or expires within a month."""
     from meshlab.live.talos.pki import ends_soon
 
-    end = ends_soon(certificate)
+    expiry_date = ends_soon(certificate)
     return (
-        (Edit("certificate", f"expires on {end}", "renewed", f"certificate expires on {end}"),) if end else ()
+        (
+            Edit(
+                "certificate", f"expires on {expiry_date}", "renewed", f"certificate expires on {expiry_date}"
+            ),
+        )
+        if expiry_date
+        else ()
     )
 
 
 class Member(Operation):
-    """The membership of one machine in etcd, asked of the other masters: it may be dead. Only to be taken away.
+    """Remove an etcd member through the other control-plane nodes, since the member itself may be down.
 
-    Settings: `machine` and `address`, of a master, or `member`, any other's id; `control_plane`, the other masters.
+    Settings: `control_plane`, the other nodes' addresses; either `machine` and `address`, or a `member` ID.
     """
 
     name = "talos.member"
 
     def probe(self, context: Context) -> Probe:
-        _, found = self._member(context)
-        return Found({"member": id_of(found)}) if found is not None else Absent("not an etcd member")
+        _, member = self._member(context)
+        return Found({"member": id_of(member)}) if member is not None else Absent("not an etcd member")
 
     def _member(self, context: Context) -> tuple[str, Any]:
-        """Gives a master that knows the members, and the one that is meant; None where it lists none.
+        """Return the address of a node with quorum, and the step's member, or None if it is not listed.
 
         Raises
         ------
         StepFailed
-            None of the others lists any member: etcd has no quorum.
+            No other node lists any members, so etcd has no quorum.
         """
         for other in self.settings["control_plane"]:
             if members := etcd_members(context, other):
-                if meant := self.settings.get("member"):
-                    return other, next((one for one in members if id_of(one) == meant), None)
+                if member_id := self.settings.get("member"):
+                    return other, next((member for member in members if id_of(member) == member_id), None)
                 return other, member_of(members, self.settings.get("machine"), self.settings["address"])
         raise StepFailed(
             f"{self.step.title}: cannot list etcd members; quorum may be lost", "retry", silent=True
@@ -191,33 +205,33 @@ class Member(Operation):
 
 
 class Rejoin(Member):
-    """A master without a vote forgets its etcd and joins anew. Settings: those of `Member`, for a master."""
+    """Wipe a non-voting node's etcd data so that it rejoins. Settings: `machine`, `address` and `control_plane`."""
 
     name = "talos.rejoin"
     repeatable = True
 
     def probe(self, context: Context) -> Probe:
-        _, found = self._member(context)
-        if found is None or found.is_learner:
-            return Absent("not an etcd member" if found is None else "still an etcd learner")
-        return Found({"member": id_of(found)})
+        _, member = self._member(context)
+        if member is None or member.is_learner:
+            return Absent("not an etcd member" if member is None else "still an etcd learner")
+        return Found({"member": id_of(member)})
 
     def perform(self, context: Context) -> Result:
         address = str(self.settings["address"])
-        if etcd_state(context, address) != "Preparing":  # else it is empty already, and on its way
-            knows, found = self._member(context)
-            if found is not None and not found.is_learner:  # promoted since the probe
-                return {"member": id_of(found)}
-            # First: it must not be promoted between the look and the wipe.
-            self._removed(context, knows, found)
+        if etcd_state(context, address) != "Preparing":  # Preparing means already wiped and joining
+            peer_address, member = self._member(context)
+            if member is not None and not member.is_learner:  # promoted since the probe
+                return {"member": id_of(member)}
+            # Remove the member first, so that it cannot be promoted between the check and the wipe.
+            self._removed(context, peer_address, member)
             with talos_errors(self.step.title, changing=True), context.connections.talos(address) as client:
                 client.reset(graceful=False, reboot=True, wipe=("EPHEMERAL",))
-        patience = context.target.patience.machine_running
-        return context.wait_until(lambda: patiently(lambda: self.probe(context)), patience, self.step.title)
+        timeout_s = context.target.patience.machine_running
+        return context.wait_until(lambda: patiently(lambda: self.probe(context)), timeout_s, self.step.title)
 
 
 class Kubeconfig(Operation):
-    """Fetches an admin kubeconfig into the strongbox."""
+    """Fetch an admin kubeconfig and save it in the secret store."""
 
     name = "talos.kubeconfig"
     repeatable = True
@@ -225,10 +239,10 @@ class Kubeconfig(Operation):
     def probe(self, context: Context) -> Probe:
         from meshlab.live.kubeconfig import Kubeconfig as Credentials
 
-        kept = context.strongbox.get(KUBECONFIG)
-        if kept is None:
+        stored = context.strongbox.get(KUBECONFIG)
+        if stored is None:
             return Absent()
-        return Found({"kept": KUBECONFIG}, renewal(Credentials.read(kept).certificate))
+        return Found({"kept": KUBECONFIG}, renewal(Credentials.read(stored).certificate))
 
     def perform(self, context: Context) -> Result:
         def fetch() -> Probe:
@@ -243,6 +257,7 @@ class Kubeconfig(Operation):
 
 
 def patiently(look: Any) -> Probe:
+    """Call `check`, and turn a retryable failure into `Absent` so that the surrounding wait continues."""
     try:
         probe: Probe = look()
         return probe
@@ -253,25 +268,25 @@ def patiently(look: Any) -> Probe:
 
 
 class Mesh(Waiting):
-    """Every machine has an established KubeSpan tunnel to every other one."""
+    """Wait until every machine has a KubeSpan tunnel to every other machine."""
 
     name = "talos.mesh"
     patience = "mesh"
 
     def look(self, context: Context) -> Probe:
         context.insist(*self.settings.get("reached_by", ()))
-        if late := unconfigured(context, self.settings):
-            return Absent(f"{', '.join(late)}: not configured yet")
+        if pending := unconfigured(context, self.settings):
+            return Absent(f"{', '.join(pending)}: not configured yet")
         machines: dict[str, str] = dict(self.settings["machines"])
-        short: list[str] = []
+        incomplete: list[str] = []
         handshakes: list[float] = []
         for name, address in machines.items():
             up, newest = peers_up(context, address)
             if up < len(machines) - 1:
-                short.append(f"{name} {up}/{len(machines) - 1}")
+                incomplete.append(f"{name} {up}/{len(machines) - 1}")
             handshakes.append(newest)
-        if short:
-            return Absent("KubeSpan peers up: " + ", ".join(short))
+        if incomplete:
+            return Absent("KubeSpan peers up: " + ", ".join(incomplete))
         return Found({"tunnels": len(machines) * (len(machines) - 1)})
 
 

@@ -1,4 +1,4 @@
-"""Where a machine's live configuration is not what the plan would apply; what is secret is compared, never shown."""
+"""Compare a live machine config with the planned config. Secret values are compared but masked."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _SECRET = frozenset(
     {"token", "secret", "key", "secretboxEncryptionSecret", "aescbcEncryptionSecret"}
     | {"username", "password", "auth", "identityToken"}
 )
-"""Keys below which nothing is shown; certificates are public. Of what the plan does not set, no value is shown."""
+"""Keys whose subtrees are masked; certificates are public. Live values that the plan does not set are masked too."""
 
 _IN_PLACE = re.compile(
     r"machine\.(?:sysctls|sysfs|nodeLabels|nodeAnnotations|nodeTaints|certSANs|time|install|logging)\b"
@@ -39,43 +39,46 @@ def applies_in_place(edits: Sequence[Edit]) -> bool:
 
 def patch_applies_in_place(wanted: str, live: str) -> bool:
     """Return whether replacing one config patch with another interrupts nothing. Either may be empty."""
-    if not all(isinstance(one or {}, Mapping) for one in yaml_text.load_all(live)):  # an RFC 6902 patch
+    if not all(isinstance(item or {}, Mapping) for item in yaml_text.load_all(live)):  # an RFC 6902 patch
         return False
-    ours, theirs = (_documents(_hidden(text)) for text in (wanted, live))
-    for documents in (ours, theirs):  # report settings, not the sections that only one patch has
+    desired_documents, live_documents = (_documents(_hidden(text)) for text in (wanted, live))
+    for documents in (
+        desired_documents,
+        live_documents,
+    ):  # report settings, not the sections that only one patch has
         main = documents.setdefault("v1alpha1", {})
         for section, inner in (("machine", "kubelet"), ("cluster", "etcd")):
             main[section] = {inner: {}} | (main.get(section) or {})
-    edits = _compare(ours, theirs)
+    edits = _compare(desired_documents, live_documents)
     return not edits or applies_in_place(edits)
 
 
 def config_drift(wanted: Secret[str], live: Secret[str]) -> tuple[Edit, ...]:
-    """Gives the differences, by document and dotted path; nothing where both mean the same."""
+    """Return the differences by document and dotted path; empty if the configs are equivalent."""
     return () if wanted == live else _compare(_documents(wanted), _documents(live))
 
 
 def _compare(ours: Mapping[str, Any], theirs: Mapping[str, Any]) -> tuple[Edit, ...]:
-    found: list[Edit] = []
+    diffs: list[Edit] = []
     for name in sorted(ours.keys() | theirs.keys()):
         if name not in theirs:
-            words = f"config document {name} is missing"
-            found.append(Edit(f"document {name}", None, _wanted(ours[name]), words))
+            description = f"config document {name} is missing"
+            diffs.append(Edit(f"document {name}", None, _wanted(ours[name]), description))
         elif name not in ours:
-            words = f"config document {name} is not in the plan"
-            found.append(Edit(f"document {name}", _hidden(theirs[name]), None, words))
+            description = f"config document {name} is not in the plan"
+            diffs.append(Edit(f"document {name}", _hidden(theirs[name]), None, description))
         else:
-            found += _differences(ours[name], theirs[name], "" if name == "v1alpha1" else f"{name}:")
-    return tuple(found)
+            diffs += _differences(ours[name], theirs[name], "" if name == "v1alpha1" else f"{name}:")
+    return tuple(diffs)
 
 
 def _documents(text: Secret[str]) -> dict[str, Any]:
-    named = {}
+    by_name = {}
     for document in yaml_text.load_all(text.reveal()):
         if document:
             parts = (document.get("kind", "v1alpha1"), document.get("name", ""))
-            named[" ".join(part for part in parts if part)] = document
-    return named
+            by_name[" ".join(part for part in parts if part)] = document
+    return by_name
 
 
 def _differences(wanted: Any, live: Any, path: str, secret: bool = False) -> Iterator[Edit]:
@@ -84,12 +87,13 @@ def _differences(wanted: Any, live: Any, path: str, secret: bool = False) -> Ite
             inner = f"{path}{'' if not path or path.endswith(':') else '.'}{key}"
             yield from _differences(wanted.get(key), live.get(key), inner, secret or key in _SECRET)
     elif wanted != live and not (_empty(wanted) and _empty(live)):
-        plain = not secret and not _empty(wanted) and _is_plain(live)
-        yield Edit(
-            path,
-            None if _empty(live) else live if plain else _hidden(live),
-            None if _empty(wanted) else _wanted(wanted, secret),
-        )
+        if _empty(live):
+            shown_live = None
+        elif not secret and not _empty(wanted) and _is_plain(live):
+            shown_live = live
+        else:
+            shown_live = _hidden(live)
+        yield Edit(path, shown_live, None if _empty(wanted) else _wanted(wanted, secret))
 
 
 def _empty(value: Any) -> bool:
@@ -97,18 +101,17 @@ def _empty(value: Any) -> bool:
 
 
 def _is_plain(value: Any) -> bool:
-    """Whether nothing is below a value that could have a secret's name."""
+    """Return whether a value is a scalar or a list of scalars, and so cannot contain a secret key."""
     return not any(
-        isinstance(one, (Mapping, list)) for one in (value if isinstance(value, list) else [value])
+        isinstance(item, (Mapping, list)) for item in (value if isinstance(value, list) else [value])
     )
 
 
 def _wanted(value: Any, secret: bool = False) -> Any:
-    """Gives what the plan sets, with what is secret in it as secrets."""
     if isinstance(value, Mapping):
-        return {key: _wanted(below, secret or key in _SECRET) for key, below in value.items()}
+        return {key: _wanted(child, secret or key in _SECRET) for key, child in value.items()}
     if isinstance(value, list):
-        return [_wanted(one, secret) for one in value]
+        return [_wanted(item, secret) for item in value]
     return _hidden(value) if secret else value
 
 

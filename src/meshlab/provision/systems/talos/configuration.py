@@ -1,4 +1,4 @@
-"""A machine's configuration: waited for, applied, compared, taken away."""
+"""Operations that wait for maintenance mode, apply a machine config, and reset a machine."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _INSTALL_HINT = "`talosctl dmesg` shows the output of the installer"
 
 
 class WaitsForConfig(Waiting):
-    """The machine has booted and waits in maintenance mode with usable disks, or has its configuration already."""
+    """Wait until a machine is in maintenance mode with usable disks, or is already configured."""
 
     name = "talos.waits-for-config"
     patience = "machine_maintenance"
@@ -49,21 +49,21 @@ class WaitsForConfig(Waiting):
     def look(self, context: Context) -> Probe:
         context.insist(*self.settings["made_by"])
         address = str(self.settings["address"])
-        known = Answer()
-        if context.connections.talosconfig is not None and (
-            known := answers(context, address, maintenance=False)
-        ):
-            return Found({"version": known.version, "configured": True})
-        if fresh := answers(context, address, maintenance=True):
-            result = {"version": fresh.version, "configured": False}
+        authenticated = Answer()
+        if context.connections.talosconfig is not None:
+            authenticated = answers(context, address, maintenance=False)
+        if authenticated:
+            return Found({"version": authenticated.version, "configured": True})
+        if insecure := answers(context, address, maintenance=True):
+            result = {"version": insecure.version, "configured": False}
             if needs := self.settings.get("disks"):
                 result["said"] = guard_disks(context, needs, disks_in_maintenance(context, address))
             return Found(result)
-        return not_heard(context, address, known, fresh)
+        return not_heard(context, address, authenticated, insecure)
 
 
 class ApplyConfiguration(Operation):
-    """Sends a machine its configuration in maintenance mode, and waits until Talos is installed with it."""
+    """Apply a machine config, and wait until Talos is installed and running with it."""
 
     name = "talos.config"
     repeatable = True
@@ -74,29 +74,29 @@ class ApplyConfiguration(Operation):
         if context.connections.talosconfig is None:
             return Absent("no credentials yet")
         address = str(self.settings["address"])
-        if known := answers(context, address, maintenance=False):
-            wanted = "cluster" in self.settings  # a destroy asks only whether the machine has a configuration
+        if authenticated := answers(context, address, maintenance=False):
+            compare_config = "cluster" in self.settings  # destroy only checks that a config exists
             try:
-                if wanted and installing(context, address):
+                if compare_config and installing(context, address):
                     return Absent(f"Talos is being installed on {address}", _INSTALL_HINT)
                 return Found(
-                    {"configured": True}, config_differences(context, self.settings) if wanted else ()
+                    {"configured": True}, config_differences(context, self.settings) if compare_config else ()
                 )
             except StepFailed as error:
                 if not error.silent:
                     raise
-                return Unreachable(str(error))  # it went away between two questions
-        if fresh := answers(context, address, maintenance=True):
+                return Unreachable(str(error))  # it became unreachable between two requests
+        if insecure := answers(context, address, maintenance=True):
             return Absent("the node is in maintenance mode")
-        return not_heard(context, address, known, fresh)
+        return not_heard(context, address, authenticated, insecure)
 
     def perform(self, context: Context) -> Result:
-        """Sends the configuration as soon as the machine asks for one; a machine that has it only has to come back."""
-        patience = context.target.patience
+        """Wait for the Talos API, send the config if it is missing or differs, and wait until it is active."""
+        timeouts = context.target.patience
         state = context.wait_until(
-            lambda: self._reachable(context), patience.machine_running, self.step.title
+            lambda: self._reachable(context), timeouts.machine_running, self.step.title
         )
-        said: Result = {}
+        notice: Result = {}
         if not state["configured"]:
             self._send(context, maintenance=True)
         elif changed := config_differences(context, self.settings):
@@ -106,19 +106,19 @@ class ApplyConfiguration(Operation):
                 raise StepFailed(f"{problem}: let it finish, or reboot it into maintenance mode", "needs-you")
             if self._send(context, maintenance=False):
                 name = self.settings["node"]["hostname"]
-                said = {
+                notice = {
                     "staged": True,
                     "said": f"the new config takes effect after `meshlab apply --reboot {name}`",
                 }
             elif any(edit.place.startswith("cluster.etcd.") for edit in changed):
-                said = {"said": "the new etcd settings take effect after `meshlab apply --reboot`"}
-        back = context.wait_until(
-            lambda: patiently(lambda: self.probe(context)), patience.machine_running, self.step.title
+                notice = {"said": "the new etcd settings take effect after `meshlab apply --reboot`"}
+        result = context.wait_until(
+            lambda: patiently(lambda: self.probe(context)), timeouts.machine_running, self.step.title
         )
-        return back | said
+        return result | notice
 
     def pending_edits(self, context: Context) -> tuple[Edit, ...]:
-        """If the edits interrupt nothing, Talos is later told to refuse them rather than reboot."""
+        """Return the pending diffs. If none is disruptive, they are later applied in no-reboot mode."""
         probe = self.probe(context) if "cluster" in self.settings else Absent()
         edits = probe.differs if isinstance(probe, Found) else ()
         self._in_place = applies_in_place(edits)
@@ -133,20 +133,20 @@ class ApplyConfiguration(Operation):
 
     def _reachable(self, context: Context) -> Probe:
         address = str(self.settings["address"])
-        if known := answers(context, address, maintenance=False):
+        if authenticated := answers(context, address, maintenance=False):
             return Found({"configured": True})
-        if fresh := answers(context, address, maintenance=True):
+        if insecure := answers(context, address, maintenance=True):
             return Found({"configured": False})
-        if known.refusal and fresh.refusal:
-            raise StepFailed(not_heard(context, address, known, fresh).reason, "needs-you")
+        if authenticated.refusal and insecure.refusal:
+            raise StepFailed(not_heard(context, address, authenticated, insecure).reason, "needs-you")
         return Absent(f"the Talos API on {address} is unreachable (the node may be rebooting)")
 
     def _send(self, context: Context, *, maintenance: bool) -> bool:
         """Send the configuration, and return whether it was only staged for the next boot."""
         address = str(self.settings["address"])
-        meant = ""
+        fingerprint = ""
         if maintenance:
-            meant = fingerprint_of(context, self.settings, self.step.title)
+            fingerprint = fingerprint_of(context, self.settings, self.step.title)
             install = {key: self.settings["node"][key] for key in ("hostname", "install_disk")}
             disks = disks_in_maintenance(context, address)
             guard_disks(context, install, disks)
@@ -155,7 +155,7 @@ class ApplyConfiguration(Operation):
             guard_data_disks(self.settings["node"], disks_of_member(context, address))
         with (
             talos_errors(self.step.title, changing=True),
-            context.connections.talos(address, maintenance=maintenance, fingerprint=meant) as client,
+            context.connections.talos(address, maintenance=maintenance, fingerprint=fingerprint) as client,
         ):
             config = wanted_config(context, self.settings)
             if not maintenance and self.settings["node"]["role"] == "worker":
@@ -165,17 +165,17 @@ class ApplyConfiguration(Operation):
         return False
 
     def undo(self, context: Context) -> Result:
-        """Resets the machine: its state and data are wiped, and it comes back in maintenance mode."""
+        """Reset the machine: wipe STATE and EPHEMERAL, and wait until it is in maintenance mode."""
         address = str(self.settings["address"])
-        asked = False
+        reset_requested = False
 
-        def back() -> Probe:
-            nonlocal asked
-            known = Answer()
-            if context.connections.talosconfig is not None and (
-                known := answers(context, address, maintenance=False)
-            ):
-                if not asked:
+        def reset_and_check() -> Probe:
+            nonlocal reset_requested
+            authenticated = Answer()
+            if context.connections.talosconfig is not None:
+                authenticated = answers(context, address, maintenance=False)
+            if authenticated:
+                if not reset_requested:
                     if installing(context, address):  # there are no partitions to reset yet
                         return Absent(f"Talos is being installed on {address}", _INSTALL_HINT)
                     with (
@@ -183,13 +183,13 @@ class ApplyConfiguration(Operation):
                         context.connections.talos(address) as client,
                     ):
                         client.reset(graceful=False, reboot=True, wipe=("STATE", "EPHEMERAL"))
-                    asked = True
+                    reset_requested = True
                 return Absent(f"{address} is not back in maintenance mode yet")
-            if fresh := answers(context, address, maintenance=True):
+            if insecure := answers(context, address, maintenance=True):
                 return Found()
-            return not_heard(context, address, known, fresh)
+            return not_heard(context, address, authenticated, insecure)
 
-        return context.wait_until(back, context.target.patience.machine_running, self.step.title)
+        return context.wait_until(reset_and_check, context.target.patience.machine_running, self.step.title)
 
 
 def _apply_or_stage(client: Any, config: Secret[str]) -> bool:
@@ -213,14 +213,16 @@ def installing(context: Context, address: str) -> bool:
         talos_errors("checking the installation"),
         context.connections.talos(address, timeout_s=LOOK_S) as client,
     ):
-        state: Any = next((one.data for one in client.list(VOLUME_STATUS) if one.id == "STATE"), {})
-        stages = {one.data["stage"] for one in client.list(MACHINE_STATUS)}
+        state: Any = next(
+            (resource.data for resource in client.list(VOLUME_STATUS) if resource.id == "STATE"), {}
+        )
+        stages = {resource.data["stage"] for resource in client.list(MACHINE_STATUS)}
     located = state.get("location") or state.get("phase") == "ready"
     return not located or bool(stages & {"maintenance", "installing"})
 
 
 def wanted_config(context: Context, settings: Any) -> Secret[str]:
-    """Gives the machine configuration that the plan applies, secrets and all."""
+    """Return the machine config that the plan applies, including its secrets."""
     from meshlab.live.talos.machine_config import machine_config
 
     config = machine_config(
@@ -230,7 +232,7 @@ def wanted_config(context: Context, settings: Any) -> Secret[str]:
 
 
 def config_differences(context: Context, settings: Any) -> tuple[Edit, ...]:
-    """Gives where a machine's live configuration is not the plan's, without showing what is secret."""
+    """Return the differences between a machine's live and planned configs, with secrets masked."""
     address = str(settings["address"])
     with talos_errors("reading the machine config"), context.connections.talos(address) as client:
         live = client.machine_configuration()
@@ -239,26 +241,30 @@ def config_differences(context: Context, settings: Any) -> tuple[Edit, ...]:
 
 
 def cluster_settings(settings: Any) -> Any:
-    """Gives the settings of the whole cluster from a step's plain values."""
+    """Build `ClusterSettings` from a step's JSON settings."""
     from meshlab.live.talos.settings import ClusterSettings, KubeSpanSettings
 
-    given = dict(settings["cluster"])
-    given["kubespan"] = KubeSpanSettings(**_frozen(KubeSpanSettings, given["kubespan"]))
-    return ClusterSettings(**_frozen(ClusterSettings, given))
+    values = dict(settings["cluster"])
+    values["kubespan"] = KubeSpanSettings(**_frozen(KubeSpanSettings, values["kubespan"]))
+    return ClusterSettings(**_frozen(ClusterSettings, values))
 
 
 def node_settings(settings: Any) -> Any:
-    """Gives the settings of one machine from a step's plain values."""
+    """Build `NodeSettings` from a step's JSON settings."""
     from meshlab.live.talos.settings import NodeSettings, UserVolume
 
-    given = dict(settings["node"])
-    given["user_volumes"] = [UserVolume(**volume) for volume in given["user_volumes"]]
-    return NodeSettings(**_frozen(NodeSettings, given))
+    values = dict(settings["node"])
+    values["user_volumes"] = [UserVolume(**volume) for volume in values["user_volumes"]]
+    return NodeSettings(**_frozen(NodeSettings, values))
 
 
 def _frozen(cls: type[Any], given: dict[str, Any]) -> dict[str, Any]:
-    known = {f.name for f in fields(cls)}
-    return {k: tuple(v) if isinstance(v, list) else v for k, v in given.items() if k in known}
+    field_names = {field.name for field in fields(cls)}
+    return {
+        key: tuple(value) if isinstance(value, list) else value
+        for key, value in given.items()
+        if key in field_names
+    }
 
 
 OPERATIONS = (

@@ -50,7 +50,7 @@ def disks_of_member(context: Context, address: str) -> tuple[BlockDevice, ...]:
 
 
 def check_disks(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> list[CheckResult]:
-    """Check an unconfigured machine's disks against its `disk_needs`. The first result is for the install disk."""
+    """Check an unconfigured machine's disks against `build_disk_settings`. The install disk's result is first."""
     machine = str(needs["hostname"])
     path = str(needs["install_disk"])
     check = f"disk.install/{machine}"
@@ -58,17 +58,17 @@ def check_disks(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> list[
         installed = CheckResult(check, "pass", f"Talos is already installed on {system}; no disk is wiped")
         return [installed, *_check_volumes(needs, disks)]
     disk = next((disk for disk in disks if path in (disk.path, *disk.symlinks)), None)
-    least = layout.INSTALLED_SIZE + layout.MIN_EPHEMERAL
+    min_size_bytes = layout.INSTALLED_SIZE + layout.MIN_EPHEMERAL
     if disk is None:
         problem = f"there is no disk {path}; found {', '.join(map(str, disks)) or 'none'}"
     elif disk.readonly:
         problem = f"{disk} is read-only"
-    elif disk.size < least:
-        problem = f"{disk} is smaller than the {least / GIB:.1f} GiB that Talos needs"
+    elif disk.size < min_size_bytes:
+        problem = f"{disk} is smaller than the {min_size_bytes / GIB:.1f} GiB that Talos needs"
     else:
-        after = [layout.after_installation(one) if one is disk else one for one in disks]
-        found = CheckResult(check, "pass", f"Talos will be installed on {disk}")
-        return [found, _check_contents(machine, disk), *_check_volumes(needs, after)]
+        after = [layout.after_installation(device) if device is disk else device for device in disks]
+        install_result = CheckResult(check, "pass", f"Talos will be installed on {disk}")
+        return [install_result, _check_contents(machine, disk), *_check_volumes(needs, after)]
     return [CheckResult(check, "fail", problem, f"correct the `system: true` disk of {machine} in the spec")]
 
 
@@ -121,7 +121,7 @@ def _check_volumes(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> li
         return [failed]
     check = f"disk.data/{needs['hostname']}"
     placed = layout.allocate(needs, disks)
-    found = []
+    details = []
     missing = []
     undersized = False
     fix = "correct `disks` or `storage` in the spec"
@@ -132,23 +132,29 @@ def _check_volumes(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> li
         if (disk := placed[name]) is None:
             medium, matches = layout.SELECTORS[volume["disk_match"]]
             missing.append(f"{name} needs {size / GIB:,.0f} GiB on {medium}")
-            erasable += [d for d in disks if matches(d) and d.contents and not d.system and d.size > size]
-        elif kept := next((one for one in disk.partitions if one.label == f"u-{name}"), None):
-            found.append(f"{name} reuses its {kept.size / GIB:,.0f} GiB partition and data on {disk}")
-            undersized |= kept.size < size
+            erasable += [
+                device
+                for device in disks
+                if matches(device) and device.contents and not device.system and device.size > size
+            ]
+        elif existing := next(
+            (partition for partition in disk.partitions if partition.label == f"u-{name}"), None
+        ):
+            details.append(f"{name} reuses its {existing.size / GIB:,.0f} GiB partition and data on {disk}")
+            undersized |= existing.size < size
         else:
-            beside = f", keeping {', '.join(disk.contents)}" if disk.contents and not disk.system else ""
-            found.append(f"{name} will be created on {disk}{beside}")
+            preserved = f", keeping {', '.join(disk.contents)}" if disk.contents and not disk.system else ""
+            details.append(f"{name} will be created on {disk}{preserved}")
     if spare := next((disk for disk in erasable if disk not in placed.values()), None):
         fix += f", or destroy the data on {spare.path} with `talosctl wipe disk {spare.name} --insecure`"
     if missing:
         return [CheckResult(check, "fail", "; ".join([*missing, *map(_describe, disks)]), fix)]
     if undersized:
         fix = "Talos does not grow it to the spec's size: delete the partition, or reduce `storage`"
-        return [CheckResult(check, "unknown", "; ".join(found), fix)]
+        return [CheckResult(check, "unknown", "; ".join(details), fix)]
     if any(disk and disk.signature is None for disk in placed.values()):
         return [CheckResult(check, "unknown", "Talos has not probed the data disk", "run the check again")]
-    return [CheckResult(check, "pass", "; ".join(found))] if found else []
+    return [CheckResult(check, "pass", "; ".join(details))] if details else []
 
 
 def _describe(disk: BlockDevice) -> str:
@@ -157,8 +163,8 @@ def _describe(disk: BlockDevice) -> str:
     kind = f"{'read-only ' * disk.readonly}{'rotational ' * disk.rotational}{disk.transport or 'virtual'}"
     if disk.signature not in (None, "", "gpt"):
         return f"{disk} is {kind}, formatted as {disk.signature}"
-    held = f" beside {', '.join(disk.contents)}" if disk.contents else ""
-    return f"{disk} is {kind}, with {max(disk.gaps) / GIB:,.0f} GiB unpartitioned{held}"
+    contents = f" beside {', '.join(disk.contents)}" if disk.contents else ""
+    return f"{disk} is {kind}, with {max(disk.gaps) / GIB:,.0f} GiB unpartitioned{contents}"
 
 
 def guard_disks(context: Context, needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> str:
@@ -178,9 +184,12 @@ def guard_disks(context: Context, needs: Mapping[str, Any], disks: Sequence[Bloc
     ]
     if failed:
         # The API is up before Talos has probed the disks.
-        early = not disks or any(d.signature is None and d.path == needs["install_disk"] for d in disks)
+        not_probed = not disks or any(
+            device.signature is None and device.path == needs["install_disk"] for device in disks
+        )
         raise StepFailed(
-            f"{needs['hostname']}: {'. '.join(failed)}", "retry" if early or _probing(disks) else "needs-you"
+            f"{needs['hostname']}: {'. '.join(failed)}",
+            "retry" if not_probed or _probing(disks) else "needs-you",
         )
     return results[0].detail
 
@@ -189,11 +198,13 @@ def unready_volumes(context: Context, address: str, names: Sequence[str]) -> lis
     """Describe each of a configured machine's user volumes that is not ready, with the error from Talos."""
     with talos_errors("checking volumes"), context.connections.talos(address, timeout_s=LOOK_S) as client:
         statuses = {resource.id: resource.data for resource in client.list(VOLUME_STATUS)}
-    return [
-        f"volume {name} is in phase {status['phase']}: {status.get('errorMessage', '')}".removesuffix(": ")
-        for name in names
-        if (status := statuses.get(f"u-{name}", {"phase": "missing"}))["phase"] != "ready"
-    ]
+    problems = []
+    for name in names:
+        status = statuses.get(f"u-{name}", {"phase": "missing"})
+        if status["phase"] != "ready":
+            problem = f"volume {name} is in phase {status['phase']}: {status.get('errorMessage', '')}"
+            problems.append(problem.removesuffix(": "))
+    return problems
 
 
 VOLUME_HINT = (
@@ -202,7 +213,7 @@ VOLUME_HINT = (
 
 
 class VolumesReady(Waiting):
-    """Talos has provisioned every user volume of a machine."""
+    """Wait until Talos has provisioned every user volume of a machine."""
 
     name = "talos.volumes"
 

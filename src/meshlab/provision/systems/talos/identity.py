@@ -10,25 +10,25 @@ from meshlab.provision.systems.outcome import Absent, Found, Probe, StepFailed
 
 
 def fingerprint_of(context: Context, settings: Mapping[str, Any], what: str) -> str:
-    """Gives the fingerprint of a machine without configuration: by the target file, else by its console on EC2.
+    """Return an unconfigured machine's certificate fingerprint, from the target file or its EC2 console.
 
-    Empty for a racked machine that the target file does not name: its console is for people only.
+    Empty for an on-premises machine that is not in the target file, since meshlab cannot read its console.
 
     Raises
     ------
     StepFailed
-        We may not read the console of an instance, or it named no fingerprint in time.
+        Access to the EC2 console was denied, or it showed no fingerprint before the timeout.
     """
     address = str(settings["address"])
-    made_by = settings["made_by"]
-    named = context.target.fingerprints.get(address, "")
-    if named or not made_by:
-        return named
-    instance = str(context.result(made_by[0])["id"])
-    found = context.wait_until(
+    launch_steps = settings["made_by"]
+    configured = context.target.fingerprints.get(address, "")
+    if configured or not launch_steps:
+        return configured
+    instance = str(context.result(launch_steps[0])["id"])
+    result = context.wait_until(
         lambda: _on_console(context, instance, address), context.target.patience.machine_maintenance, what
     )
-    return str(found["fingerprint"])
+    return str(result["fingerprint"])
 
 
 def _on_console(context: Context, instance: str, address: str) -> Probe:
@@ -36,16 +36,16 @@ def _on_console(context: Context, instance: str, address: str) -> Probe:
     from meshlab.live.aws.errors import AwsError, ErrorKind
     from meshlab.live.talos.fingerprint import on_console
 
-    way_out = f"you can set the certificate fingerprint of {address} under `fingerprints` in the target file"
+    hint = f"you can set the certificate fingerprint of {address} under `fingerprints` in the target file"
     try:
         text = console(context.connections.aws, instance)
     except AwsError as error:
         if error.kind in (ErrorKind.DENIED, ErrorKind.INVALID):
             raise StepFailed(
-                f"cannot read the EC2 console of {instance} ({error}); {way_out}", "needs-you"
+                f"cannot read the EC2 console of {instance} ({error}); {hint}", "needs-you"
             ) from None
         return Absent(f"cannot read the EC2 console of {instance} yet: {error}")
-    found = on_console(text)
-    if not found:
-        return Absent(f"the EC2 console of {instance} shows no fingerprint yet; {way_out}")
-    return Found({"fingerprint": found})
+    fingerprint = on_console(text)
+    if not fingerprint:
+        return Absent(f"the EC2 console of {instance} shows no fingerprint yet; {hint}")
+    return Found({"fingerprint": fingerprint})

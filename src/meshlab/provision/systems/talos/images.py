@@ -1,4 +1,4 @@
-"""Images that a machine's configuration names: another version of one, and nothing else of the configuration."""
+"""Change the tag of one image in a machine config, leaving the rest of the config unchanged."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ INSTALLER = "machine.install.image"
 
 
 class ImageVersion(Operation):
-    """Makes a machine's configuration name another version of an image; name, registry and variant stay.
+    """Set the version of an image in a machine config, keeping its registry, name and variant.
 
-    Settings: `address`, `place` (a dotted path of the configuration), `version`.
+    Settings: `address`, `place` (a dotted config path) and `version`.
     """
 
     name = "talos.image"
@@ -29,38 +29,38 @@ class ImageVersion(Operation):
     def probe(self, context: Context) -> Probe:
         with talos_errors(self.step.title), self._talos(context, timeout_s=LOOK_S) as client:
             image = text_at(client, str(self.settings["place"]))
-        wanted = retagged(image, str(self.settings["version"]))
+        desired = retagged(image, str(self.settings["version"]))
         if not image and self.settings["place"] == INSTALLER:
             return Found({"said": "the machine config names no installer image"})
         if not image:
             return Absent(f"the machine config does not set {self.settings['place']}")
         return Found(
-            {"image": image}, () if image == wanted else (Edit(str(self.settings["place"]), image, wanted),)
+            {"image": image}, () if image == desired else (Edit(str(self.settings["place"]), image, desired),)
         )
 
     def _talos(self, context: Context, **how: Any) -> Any:
         return context.connections.talos(str(self.settings["address"]), **how)
 
     def before(self, client: Any, image: str, context: Context) -> None:
-        """Does what must have ended well before the configuration names the image; nothing here."""
+        """Hook for subclasses that must succeed before the config is changed."""
 
     def perform(self, context: Context) -> Result:
-        place = str(self.settings["place"])
+        path = str(self.settings["place"])
         with talos_errors(self.step.title, changing=True), self._talos(context) as client:
             config = client.machine_configuration()
-            image = text_at(client, place, config)
+            image = text_at(client, path, config)
             if not image:
-                raise StepFailed(f"{self.step.title}: the machine config has no image at {place}")
-            wanted = retagged(image, str(self.settings["version"]))
-            if image != wanted:
-                edited = with_scalar(config, place, wanted)
-                self.before(client, wanted, context)
+                raise StepFailed(f"{self.step.title}: the machine config has no image at {path}")
+            desired = retagged(image, str(self.settings["version"]))
+            if image != desired:
+                edited = with_scalar(config, path, desired)
+                self.before(client, desired, context)
                 client.apply_configuration(edited, mode="no-reboot")
-        return {"image": wanted}
+        return {"image": desired}
 
 
 def text_at(client: Any, place: str, config: Secret[str] | None = None) -> str:
-    """Gives what a machine's configuration names at a place; empty where it names nothing."""
+    """Return the value at a dotted path of the machine config; empty if it is not set."""
     from meshlab.live.talos.config_view import ConfigView
 
     text = config or client.machine_configuration()
@@ -69,9 +69,9 @@ def text_at(client: Any, place: str, config: Secret[str] | None = None) -> str:
 
 
 def retagged(image: str, version: str) -> str:
-    """Gives an image with the tag of another version; a variant that the old tag names (``-slim``) stays."""
+    """Return the image reference with a new version tag, keeping a variant suffix such as ``-slim``."""
     name, _, tag = image.partition("@")[0].rpartition(":")
-    if not name or "/" in tag:  # there is no tag: the colon, if any, was that of a registry's port
+    if not name or "/" in tag:  # no tag: any colon belongs to the registry's port
         return f"{image.partition('@')[0]}:{version}"
     variant = re.search(r"-(?:fat|slim)$", tag)
     return f"{name}:{version}{variant[0] if variant else ''}"

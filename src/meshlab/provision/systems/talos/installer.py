@@ -37,14 +37,14 @@ class Installation:
         return None
 
     def kept_by(self, image: str) -> bool:
-        """Return whether an installer is known to contain all that the machine adds to stock Talos."""
+        """Return whether an installer is known to contain all of the machine's extensions."""
         if not self.extensions:
             return True
         return bool(self.extensions.schematic) and schematic_of(image) == self.extensions.schematic
 
     @property
     def refusal(self) -> str:
-        """Why `image` finds no installer, and which one to name instead."""
+        """Why `select_image` finds no installer, and which image to specify instead."""
         if not self.configured:
             problem = "the machine config names no installer image"
         else:

@@ -18,7 +18,7 @@ GIB = 2**30
 BOOT_RESERVE = 5 * GIB
 """For the boot, META and STATE partitions. The largest layout, the dual-boot amd64 disk image, takes 4,203 MiB."""
 INSTALLED_SIZE = 2_202 * MIB
-"""What the installer's boot, META and STATE partitions take (``imager/quirks/partitions.go``)."""
+"""The total size of the installer's boot, META and STATE partitions (``imager/quirks/partitions.go``)."""
 MIN_EPHEMERAL = 2 * GIB
 DEFAULT_EBS_SIZE = 50 * GIB
 DEFAULT_EPHEMERAL = 40 * GIB
@@ -50,8 +50,12 @@ SELECTORS: Mapping[str, tuple[str, Callable[[BlockDevice], bool]]] = {
 def disk_needs(draft: Draft, machine: Machine) -> dict[str, Any]:
     """Return the node settings that concern disks: the install disk, the user volumes and the EPHEMERAL cap."""
     system = next((disk for disk in machine.disks if disk.system), None)
-    here = [w for w in draft.topology.workloads if machine.name in w.machines and w.volume == "local"]
-    sizes = {name: size for workload in here for name, size in workload.volumes.items()}
+    hosted = [
+        workload
+        for workload in draft.topology.workloads
+        if machine.name in workload.machines and workload.volume == "local"
+    ]
+    sizes = {name: size for workload in hosted for name, size in workload.volumes.items()}
     selectors = _selectors(draft, machine, sizes)
     volumes = [
         {"name": name, "disk_match": selectors[name], "min_size": _mib(size), "max_size": _mib(size)}
@@ -66,15 +70,24 @@ def disk_needs(draft: Draft, machine: Machine) -> dict[str, Any]:
     if SYSTEM in selectors.values():
         # EPHEMERAL is created first and would otherwise take the whole disk.
         size = _system_size(draft, machine)
-        rest = size - sum(sizes.values())
-        cap = max(MIN_EPHEMERAL, min(0.9 * rest, rest - BOOT_RESERVE)) if size else DEFAULT_EPHEMERAL
+        remaining_bytes = size - sum(sizes.values())
+        cap = (
+            max(MIN_EPHEMERAL, min(0.9 * remaining_bytes, remaining_bytes - BOOT_RESERVE))
+            if size
+            else DEFAULT_EPHEMERAL
+        )
         document = {"apiVersion": "v1alpha1", "kind": "VolumeConfig", "name": "EPHEMERAL"}
         return needs | {
             "extra_documents": [document | {"provisioning": {"maxSize": _mib(cap), "grow": False}}]
         }
     # A workload's only volume fills its data disk, unless that leaves no space for another volume.
-    only = {workload.role for workload in here if len(workload.volumes) == 1}
-    filled = needs | {"user_volumes": [{**v, "max_size": None} if v["name"] in only else v for v in volumes]}
+    single_volume_roles = {workload.role for workload in hosted if len(workload.volumes) == 1}
+    filled = needs | {
+        "user_volumes": [
+            {**volume, "max_size": None} if volume["name"] in single_volume_roles else volume
+            for volume in volumes
+        ]
+    }
     fits = len(volumes) == 1 or all(allocate(filled, _data_disks(draft, machine)).values())
     return filled if fits else needs
 
@@ -88,7 +101,7 @@ def _selectors(draft: Draft, machine: Machine, sizes: Mapping[str, float]) -> di
     free = [disk.size for disk in data]
     chosen = {}
     for name in sorted(sizes, key=lambda name: -sizes[name]):
-        index = next((index for index, left in enumerate(free) if left >= sizes[name]), 0)
+        index = next((index for index, free_bytes in enumerate(free) if free_bytes >= sizes[name]), 0)
         free[index] -= sizes[name]
         chosen[name] = _selector(draft, machine, data[index])
     return chosen
@@ -145,16 +158,24 @@ def allocate(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> dict[str
         return None
 
     caps = [
-        d["provisioning"]["maxSize"] for d in needs.get("extra_documents", ()) if d["name"] == "EPHEMERAL"
+        document["provisioning"]["maxSize"]
+        for document in needs.get("extra_documents", ())
+        if document["name"] == "EPHEMERAL"
     ]
     place("STATE", SYSTEM, 100 * MIB, 100 * MIB)
     place("EPHEMERAL", SYSTEM, MIN_EPHEMERAL, size_of(caps[0]) if caps else 0)
     volumes = sorted(
-        needs.get("user_volumes", ()), key=lambda v: (size_of(v["max_size"]) or 2**64, v["name"])
+        needs.get("user_volumes", ()),
+        key=lambda volume: (size_of(volume["max_size"]) or 2**64, volume["name"]),
     )
     return {
-        v["name"]: place(f"u-{v['name']}", v["disk_match"], size_of(v["min_size"]), size_of(v["max_size"]))
-        for v in volumes
+        volume["name"]: place(
+            f"u-{volume['name']}",
+            volume["disk_match"],
+            size_of(volume["min_size"]),
+            size_of(volume["max_size"]),
+        )
+        for volume in volumes
     }
 
 
@@ -165,7 +186,11 @@ def check_volume_sizes(draft: Draft, machine: Machine) -> CheckResult | None:
     if not needs["user_volumes"]:
         return None
     check = f"volume.size/{machine.name}"
-    if unsized := [w.name for w in draft.topology.workloads if machine.name in w.machines and not w.storage]:
+    if unsized := [
+        workload.name
+        for workload in draft.topology.workloads
+        if machine.name in workload.machines and not workload.storage
+    ]:
         return CheckResult(
             check, "fail", f"no volume size is stated for {', '.join(unsized)}", "set `storage` in the spec"
         )
@@ -175,12 +200,12 @@ def check_volume_sizes(draft: Draft, machine: Machine) -> CheckResult | None:
     if not all(sizes):
         fix = f"list the `disks` of {machine.name} with their sizes"
         return CheckResult(check, "unknown", f"the spec has no disk size for {volumes}", fix)
-    where = (
-        f"the {' + '.join(f'{size / GIB:,.0f}' for size in sizes)} GiB {'data' if data else 'system'} disk"
-    )
-    least = total + BOOT_RESERVE + MIN_EPHEMERAL
-    if all(allocate(needs, data).values()) if data else sizes[0] >= least:
+    sizes_gib = " + ".join(f"{size / GIB:,.0f}" for size in sizes)
+    where = f"the {sizes_gib} GiB {'data' if data else 'system'} disk"
+    min_bytes = total + BOOT_RESERVE + MIN_EPHEMERAL
+    fits = all(allocate(needs, data).values()) if data else sizes[0] >= min_bytes
+    if fits:
         return CheckResult(check, "pass", f"{volumes} fit on {where} in the spec")
-    larger = "a larger data disk" if data else f"a system disk of at least {-(-least // GIB):,} GiB"
+    larger = "a larger data disk" if data else f"a system disk of at least {-(-min_bytes // GIB):,} GiB"
     fix = f"give {machine.name} {larger} in `disks`, or reduce `storage`"
     return CheckResult(check, "fail", f"{volumes} do not fit on {where}", fix)

@@ -1,6 +1,7 @@
-"""Which of the spec's node labels and taints a machine config can set.
+"""Select the spec's node labels and taints that a machine config can set.
 
-Talos updates a worker's Node with the kubelet's credentials, so the NodeRestriction admission plugin applies, and one
+Talos updates a worker's Node with the kubelet's credentials, so the NodeRestriction admission plugin applies,
+and one
 forbidden label blocks the whole update (Talos 1.13.9, ``controllers/k8s/node_apply.go``).
 """
 

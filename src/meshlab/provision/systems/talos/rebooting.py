@@ -1,4 +1,4 @@
-"""A machine goes down and comes back, proven by its boot id; as it is, or with another Talos."""
+"""Operations that reboot a machine or upgrade Talos. A changed boot ID confirms each reboot."""
 
 from __future__ import annotations
 
@@ -18,11 +18,12 @@ from meshlab.review.versions.compatibility import numbers
 
 
 class Reboot(Operation):
-    """Reboots one machine and waits until it is back with another boot id, which is noted before the call."""
+    """Record a machine's boot ID, reboot it, and wait until it reports a different ID."""
 
     name = "talos.reboot"
 
-    # Read back from the journals of earlier releases: do not reword.
+    # Journal notes for the boot ID before a reboot, and for a rollback. Existing journals contain them: do not
+    # reword.
     NOTE = "its boot id before: "
     OVER = "it came back with the Talos that it had"
 
@@ -30,21 +31,21 @@ class Reboot(Operation):
         before = self._noted(context)
         if not before:
             return Absent("the node has not been rebooted in this run")
-        now = self._boot_id(context)
-        return Found({"boot_id": now}) if now != before else Absent("the node has not rebooted yet")
+        current = self._boot_id(context)
+        return Found({"boot_id": current}) if current != before else Absent("the node has not rebooted yet")
 
     def _noted(self, context: Context) -> str:
-        """Gives the boot id that the last unfinished attempt noted; empty where there was none."""
+        """Return the boot ID that the last unfinished attempt wrote to the journal; empty if none."""
         rows = context.journal.records() if context.journal else []
-        noted = ""
+        boot_id = ""
         for row in rows:
             if row.step != self.step.id:
                 continue
             if row.kind is Kind.PROGRESS and row.text.startswith(self.NOTE):
-                noted = row.text.removeprefix(self.NOTE)
+                boot_id = row.text.removeprefix(self.NOTE)
             elif row.kind in SETTLED or row.kind is Kind.REFUSED or row.text == self.OVER:
-                noted = ""
-        return noted
+                boot_id = ""
+        return boot_id
 
     def _boot_id(self, context: Context) -> str:
         with talos_errors(self.step.title), self._talos(context, timeout_s=LOOK_S) as client:
@@ -54,7 +55,6 @@ class Reboot(Operation):
         return context.connections.talos(str(self.settings["address"]), **how)
 
     def go_down(self, client: Any) -> None:
-        """Makes the machine boot again."""
         client.reboot()
 
     def perform(self, context: Context) -> Result:
@@ -62,38 +62,40 @@ class Reboot(Operation):
         context.say(f"{self.NOTE}{before}")
         with talos_errors(self.step.title, changing=True), self._talos(context) as client:
             self.go_down(client)
-        began = time.monotonic()
+        started_at = time.monotonic()
 
-        def back() -> Probe:
-            now = self._boot_id(context)
-            return Found({"boot_id": now}) if now != before else Absent("the node has not rebooted yet")
+        def check_rebooted() -> Probe:
+            current = self._boot_id(context)
+            return (
+                Found({"boot_id": current}) if current != before else Absent("the node has not rebooted yet")
+            )
 
-        patience = context.target.patience.machine_running
-        result = context.wait_until(lambda: patiently(back), patience, self.step.title)
-        return result | {"away_s": round(time.monotonic() - began, 2)}
+        timeout_s = context.target.patience.machine_running
+        result = context.wait_until(lambda: patiently(check_rebooted), timeout_s, self.step.title)
+        return result | {"away_s": round(time.monotonic() - started_at, 2)}
 
 
 class Upgrade(Reboot):
-    """Boots the Talos that was installed beside the running one.
+    """Reboot into the Talos version that `StageTalosUpgrade` installed.
 
-    A Talos that cannot install beside itself (1.12) installs and reboots in one call. One that does not boot is given
-    up by the machine, which comes back with the former: that is told, and not tried again.
+    Talos 1.12 cannot stage an upgrade, so it installs and reboots in one call. If the new version fails to
+    boot, the machine rolls back and the step fails without retrying.
     """
 
     name = "talos.upgrade"
 
     def probe(self, context: Context) -> Probe:
-        wanted = str(self.settings["version"])
-        runs = version_of(context, self.step.title, str(self.settings["address"]))
-        if runs == wanted:
-            return Found({"version": runs})
+        desired = str(self.settings["version"])
+        running = version_of(context, self.step.title, str(self.settings["address"]))
+        if running == desired:
+            return Found({"version": running})
         if isinstance(super().probe(context), Found):
-            context.say(self.OVER)  # whoever asks for it again means it
+            context.say(self.OVER)  # lets an explicit resume try again
             raise StepFailed(
-                f"{self.step.title}: Talos {wanted} failed to boot and the node rolled back to {runs}. The upgrade"
+                f"{self.step.title}: Talos {desired} failed to boot and the node rolled back to {running}. The upgrade"
                 " has stopped; check the node's console and `talosctl dmesg`"
             )
-        return Absent(f"the node runs Talos {runs}")
+        return Absent(f"the node runs Talos {running}")
 
     def go_down(self, client: Any) -> None:
         image = _installer(self.step, client)  # also refuses what an earlier release has staged
@@ -110,18 +112,18 @@ class Upgrade(Reboot):
 
 
 class Install(Operation):
-    """Writes another Talos beside the running one, for the next boot; nothing stops meanwhile."""
+    """Install a new Talos version for the next boot, without interrupting the node."""
 
     name = "talos.install"
     repeatable = True
 
     def probe(self, context: Context) -> Probe:
-        runs = version_of(context, self.step.title, str(self.settings["address"]))
-        if runs == self.settings["version"]:
-            return Found({"version": runs})
-        if not installs_beside(runs):
-            return Found({"version": runs, "said": f"Talos {runs} installs upgrades during the reboot"})
-        return Absent(f"the node runs Talos {runs}")
+        running = version_of(context, self.step.title, str(self.settings["address"]))
+        if running == self.settings["version"]:
+            return Found({"version": running})
+        if not installs_beside(running):
+            return Found({"version": running, "said": f"Talos {running} installs upgrades during the reboot"})
+        return Absent(f"the node runs Talos {running}")
 
     def perform(self, context: Context) -> Result:
         with (
@@ -134,7 +136,7 @@ class Install(Operation):
 
 
 class Forfeit(Operation):
-    """Hands etcd's leadership to another member before this one goes, so that nobody has to miss it first."""
+    """Transfer etcd leadership before a node goes down, which avoids an election timeout."""
 
     name = "talos.forfeit"
     repeatable = True
@@ -155,7 +157,6 @@ class Forfeit(Operation):
 
 
 def version_of(context: Context, what: str, address: str) -> str:
-    """Gives the Talos that a machine has booted."""
     with talos_errors(what), context.connections.talos(address, timeout_s=LOOK_S) as client:
         return str(client.talos_version())
 

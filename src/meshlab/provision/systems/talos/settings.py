@@ -1,4 +1,4 @@
-"""What machine configurations say, made from the topology."""
+"""Derive the cluster-wide and per-node machine config settings from a topology."""
 
 from __future__ import annotations
 
@@ -17,16 +17,20 @@ KUBESPAN_PORT = 51820
 
 
 def cluster_settings(draft: Draft) -> dict[str, Any]:
-    """Gives what all machine configurations have in common."""
+    """Return the settings that all machine configs share."""
     topology = draft.topology
     overlay = draft.topology.overlay
     addresses = [machine.address for machine in topology.control_plane]
     endpoint = topology.networks.endpoint or f"https://{addresses[0]}:6443"
-    names = [urlsplit(endpoint).hostname or "", *addresses, *(draft.target.dial(a) for a in addresses)]
+    names = [
+        urlsplit(endpoint).hostname or "",
+        *addresses,
+        *(draft.target.dial(address) for address in addresses),
+    ]
     if overlay and overlay.port != KUBESPAN_PORT:
         raise CannotPlan(f"{overlay.name}: the KubeSpan port must be {KUBESPAN_PORT}, got {overlay.port}")
     filters = overlay.endpoint_filters if overlay else ()
-    said = {
+    optional = {
         "allow_scheduling_on_control_planes": topology.settings.allow_scheduling,
         "etcd_advertised_subnets": list(topology.settings.advertised_subnets),
         "etcd_extra_args": _etcd_flags(topology),
@@ -39,7 +43,7 @@ def cluster_settings(draft: Draft) -> dict[str, Any]:
         "endpoint": endpoint,
         "talos_version": topology.versions.talos,
         "kubernetes_version": topology.versions.kubernetes,
-        # Not `custom`: that is one whose manifests Talos fetches, and a spec names none.
+        # `custom` would need manifest URLs for Talos to fetch, which a spec does not have.
         "cni": "flannel" if topology.versions.cni == "flannel" else "none",
         "pod_subnets": [topology.networks.pods],
         "service_subnets": [topology.networks.services],
@@ -51,7 +55,7 @@ def cluster_settings(draft: Draft) -> dict[str, Any]:
             "advertise_kubernetes_networks": bool(overlay and overlay.advertise_kubernetes_networks),
             **({"endpoint_filters": list(filters)} if filters else {}),
         },
-    } | {setting: value for setting, value in said.items() if value}
+    } | {setting: value for setting, value in optional.items() if value}
 
 
 def _flannel_policies(versions: Versions) -> bool:
@@ -65,7 +69,7 @@ def _flannel_policies(versions: Versions) -> bool:
 
 
 def _etcd_flags(topology: Topology) -> dict[str, str]:
-    """Gives etcd's flags where the spec has other values than etcd itself (3.6, server/embed/config.go)."""
+    """Return the etcd flags that differ from etcd's defaults (3.6, server/embed/config.go)."""
     group = next((group for group in topology.raft_groups if group.engine == "etcd"), None)
     if group is None:
         return {}
@@ -85,24 +89,27 @@ def _etcd_flags(topology: Topology) -> dict[str, str]:
 
 
 def node_settings(draft: Draft, machine: Machine) -> dict[str, Any]:
-    """Gives what one machine's configuration has of its own: names, labels, disks for what runs on it."""
+    """Return one machine's settings: role, certificate SANs, labels, taints, sysctls and disks."""
     sans = list(dict.fromkeys([machine.address, draft.target.dial(machine.address)]))
-    site = next(s for s in draft.topology.sites if s.name == machine.site)
+    site = next(candidate for candidate in draft.topology.sites if candidate.name == machine.site)
     labels = {
         "topology.kubernetes.io/region": site.region or site.name,
         "topology.kubernetes.io/zone": machine.zone or site.name,
     }
     taints = applied_taints(machine, draft.topology)
     sysctls = {}
-    if any(w.role == "solana" and machine.name in w.machines for w in draft.topology.workloads):
-        # facts live-bringup 2.4, the validator's documented minimum.
+    if any(
+        workload.role == "solana" and machine.name in workload.machines
+        for workload in draft.topology.workloads
+    ):
+        # The documented minimums for a Solana validator.
         sysctls = {
             "net.core.rmem_max": "134217728",
             "net.core.wmem_max": "134217728",
             "vm.max_map_count": "1000000",
             "fs.nr_open": "1000000",
         }
-    sysctls |= dict(given.split("=", 1) for given in machine.sysctls)
+    sysctls |= dict(assignment.split("=", 1) for assignment in machine.sysctls)
     return {
         "role": "controlplane" if machine.role == "control-plane" else "worker",
         "cert_sans": sans,
@@ -114,5 +121,5 @@ def node_settings(draft: Draft, machine: Machine) -> dict[str, Any]:
 
 
 def volume_name(workload: Workload) -> str:
-    """Gives the name of the user volume that holds a workload's data; it is mounted at ``/var/mnt/<name>``."""
+    """Return the name of a workload's user volume, which is mounted at ``/var/mnt/<name>``."""
     return workload.role

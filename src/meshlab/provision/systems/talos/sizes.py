@@ -55,7 +55,7 @@ def assumed_sizes(topology: Topology) -> Iterator[CheckResult]:
 
 
 def size_notices(topology: Topology) -> list[str]:
-    """Return `assumed_sizes` as notices, one for all components with the same assumption."""
+    """Return `check_assumed_sizes` as notices, grouping the components that share an assumption."""
     subjects: dict[str, list[str]] = {}
     for check in assumed_sizes(topology):
         subjects.setdefault(f"{check.detail}; before a real bring-up, {check.fix}", []).append(check.subject)

@@ -1,4 +1,4 @@
-"""The machines' part of the plans: configuration, bootstrap once, voters, kubeconfig, mesh; and their wiping."""
+"""Plan steps that configure Talos machines, bootstrap etcd and wait for the mesh, or wipe the machines."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ REBOOT = Takes(90.0, 0.35, 3.0)
 
 
 def talos_steps(draft: Draft) -> None:
-    """Adds the steps from machines in maintenance mode to a founded etcd and a full mesh; none where Omni does this.
+    """Add the steps from maintenance mode to a bootstrapped etcd and a full mesh. With Omni, add only volume waits.
 
     Raises
     ------
     CannotPlan
-        The topology says too little of its machines.
+        The topology lacks a control-plane node, addresses or usable volume sizes, or has unsupported versions.
     """
     _check(draft.topology)
     require_volume_sizes(draft)
@@ -38,22 +38,27 @@ def talos_steps(draft: Draft) -> None:
     if draft.mode == "omni":
         return _volume_steps(draft)
     topology = draft.topology
-    masters = draft.control_plane
+    control_plane = draft.control_plane
     credentials = "strongbox/talosconfig"
-    of_masters = [_configure(draft, machine, credentials) for machine in topology.control_plane]
-    # A worker gets its certificate from a configured master; without one its own step could not end.
-    of_workers = [_configure(draft, machine, credentials, *of_masters) for machine in topology.workers]
-    configured = [*of_masters, *of_workers]
-    group = {"control_plane": masters, "configured_by": dict(zip(masters, of_masters, strict=True))}
+    control_plane_steps = [_configure(draft, machine, credentials) for machine in topology.control_plane]
+    # A worker gets its certificate from a control-plane node, so those must be configured first.
+    worker_steps = [
+        _configure(draft, machine, credentials, *control_plane_steps) for machine in topology.workers
+    ]
+    configured = [*control_plane_steps, *worker_steps]
+    etcd_settings = {
+        "control_plane": control_plane,
+        "configured_by": dict(zip(control_plane, control_plane_steps, strict=True)),
+    }
     ready = draft.add(
         "talos/ready",
         "talos.ready-to-bootstrap",
         "Wait for etcd to be ready for bootstrap",
         "Confirms on every control-plane node that no etcd cluster exists yet.",
         BOOT,
-        *of_masters,
-        reads=tuple(of_masters),
-        settings=group,
+        *control_plane_steps,
+        reads=tuple(control_plane_steps),
+        settings=etcd_settings,
     )
     first = topology.control_plane[0]
     bootstrap = draft.add(
@@ -64,8 +69,8 @@ def talos_steps(draft: Draft) -> None:
         " a separate etcd cluster, and Talos does not prevent that.",
         BOOTSTRAP,
         ready,
-        reads=tuple(of_masters),
-        settings={"node": first.address, **group},
+        reads=tuple(control_plane_steps),
+        settings={"node": first.address, **etcd_settings},
         natural_key=f"etcd member list on {first.name}",
         preconditions=("etcd is Preparing on every control-plane node", "no node lists an etcd member"),
         irreversible=True,
@@ -73,12 +78,12 @@ def talos_steps(draft: Draft) -> None:
     draft.add(
         "talos/etcd-voters",
         "talos.etcd-voters",
-        f"Wait for {len(masters)} etcd voters",
+        f"Wait for {len(control_plane)} etcd voters",
         "etcd members join as learners, one at a time. Until promoted to voters, they add no fault tolerance.",
         VOTERS,
         bootstrap,
-        reads=tuple(of_masters),
-        settings=group,
+        reads=tuple(control_plane_steps),
+        settings=etcd_settings,
         effects=(Effect("etcd", after=State.UP),),
     )
     draft.add(
@@ -99,8 +104,8 @@ def talos_steps(draft: Draft) -> None:
         *configured,
         reads=tuple(configured),
         settings={
-            "machines": {m.name: m.address for m in topology.machines},
-            "configured_by": {m.address: f"talos/{m.name}-config" for m in topology.machines},
+            "machines": {node.name: node.address for node in topology.machines},
+            "configured_by": {node.address: f"talos/{node.name}-config" for node in topology.machines},
         },
         effects=(Effect("mesh", after=State.UP),),
     )
@@ -125,30 +130,30 @@ def _volume_steps(draft: Draft) -> None:
 
 
 def volumes_ready(draft: Draft, machine: str) -> list[str]:
-    """Return the step that waits for a machine's user volumes, if the draft has one."""
+    """Return the ID of the step that waits for a machine's user volumes, if the plan has one."""
     return [step.id for step in draft.steps if step.id == f"talos/{machine}-volumes"]
 
 
 def _check(topology: Topology) -> None:
     if not topology.control_plane:
         raise CannotPlan("the spec has no control-plane node")
-    without = [m.name for m in topology.machines if not m.address]
-    if without:
+    unaddressed = [node.name for node in topology.machines if not node.address]
+    if unaddressed:
         raise CannotPlan(
-            f"{', '.join(without)}: set `address` in the spec; etcd and KubeSpan need static IPs"
+            f"{', '.join(unaddressed)}: set `address` in the spec; etcd and KubeSpan need static IPs"
         )
     try:
         minor(topology.versions.talos)
     except UnknownTalos as error:
         raise CannotPlan(str(error)) from None
-    if why := mismatch(topology.versions.talos, topology.versions.kubernetes):
-        raise CannotPlan(f"{why}: set `versions.kubernetes` to a supported version")
+    if reason := mismatch(topology.versions.talos, topology.versions.kubernetes):
+        raise CannotPlan(f"{reason}: set `versions.kubernetes` to a supported version")
 
 
 def _configure(draft: Draft, machine: Machine, credentials: str, *after: str) -> str:
     in_cloud = machine in draft.cloud
-    made_by = (f"aws/{machine.name}",) if in_cloud else ()
-    waits = draft.add(
+    launch_steps = (f"aws/{machine.name}",) if in_cloud else ()
+    maintenance_step = draft.add(
         f"talos/{machine.name}-waits",
         "talos.waits-for-config",
         f"Wait for {machine.name} to enter maintenance mode",
@@ -156,8 +161,8 @@ def _configure(draft: Draft, machine: Machine, credentials: str, *after: str) ->
         + ("" if in_cloud else " Its disks are inspected before anything is installed."),
         BOOT,
         *draft.started(machine),
-        reads=made_by,
-        settings={"address": machine.address, "made_by": list(made_by)}
+        reads=launch_steps,
+        settings={"address": machine.address, "made_by": list(launch_steps)}
         | ({} if in_cloud else {"disks": disk_needs(draft, machine)}),
         effects=() if in_cloud else (Effect(machine.name, after=State.BOOTING),),
     )
@@ -168,13 +173,13 @@ def _configure(draft: Draft, machine: Machine, credentials: str, *after: str) ->
         "The machine config contains private keys, so it is sent over the Talos API; user data is visible to anyone"
         " who can read the instance's attributes.",
         BOOT if in_cloud else INSTALL,
-        waits,
+        maintenance_step,
         credentials,
         *after,
-        reads=made_by,
+        reads=launch_steps,
         settings={
             "address": machine.address,
-            "made_by": list(made_by),
+            "made_by": list(launch_steps),
             "cluster": cluster_settings(draft),
             "node": node_settings(draft, machine),
         },
@@ -189,22 +194,25 @@ def _configure(draft: Draft, machine: Machine, credentials: str, *after: str) ->
 
 
 def talos_removal(draft: Draft) -> None:
-    """Adds the steps that wipe the machines that are ours to keep; instances are terminated, and Omni wipes its own.
+    """Add the steps that wipe on-premises machines. EC2 instances are terminated, and Omni wipes its machines
+    itself.
 
     Raises
     ------
     CannotPlan
-        What is to be left out is none of them.
+        `--leave-out` names something other than an on-premises machine.
     """
     before = [step.id for step in draft.steps]
-    kept = [m for m in draft.topology.machines if m not in draft.cloud]
+    on_premises = [node for node in draft.topology.machines if node not in draft.cloud]
     for name in draft.left_out:
-        if name not in [m.name for m in kept]:
-            known = ", ".join(m.name for m in kept) or "none"
-            raise CannotPlan(f"cannot skip {name}: --leave-out applies only to non-EC2 machines ({known})")
+        if name not in [node.name for node in on_premises]:
+            valid_names = ", ".join(node.name for node in on_premises) or "none"
+            raise CannotPlan(
+                f"cannot skip {name}: --leave-out applies only to non-EC2 machines ({valid_names})"
+            )
     if draft.mode == "omni":
         return
-    for machine in (m for m in kept if m.name not in draft.left_out):
+    for machine in (node for node in on_premises if node.name not in draft.left_out):
         draft.add(
             f"remove/talos/{machine.name}",
             "talos.config",

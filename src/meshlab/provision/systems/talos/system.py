@@ -1,4 +1,4 @@
-"""Talos: what its steps do, its part of the plans, how long they take, what is proven of it."""
+"""Register the Talos operations, plan steps and verification checks."""
 
 from __future__ import annotations
 
@@ -17,7 +17,6 @@ from meshlab.provision.systems.talos.steps import talos_removal, talos_steps
 
 
 def _claimed(draft: Draft) -> dict[str, str]:
-    """Gives the version that is to run."""
     return {"version": draft.topology.versions.talos}
 
 

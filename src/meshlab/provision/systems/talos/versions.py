@@ -1,4 +1,4 @@
-"""Another version is no configuration: machines that run are not upgraded by the way."""
+"""Detect config changes that would upgrade Kubernetes as a side effect of a plain apply."""
 
 from __future__ import annotations
 
@@ -15,21 +15,21 @@ IMAGES = frozenset(
         "cluster.scheduler.image",
     )
 )
-"""Where a configuration says which Kubernetes runs. Its `install.image` counts at the next installation only."""
+"""Config paths that set the Kubernetes version. `install.image` is omitted: it only affects the next installation."""
 
 
 def kubernetes_upgrades(edits: Iterable[Edit]) -> Iterator[str]:
-    """Says which other version of Kubernetes a change of a machine's configuration would start at once."""
-    found = {
+    """Yield an error message for each Kubernetes version change among the config diffs."""
+    tag_pairs = {
         (_tag(edit.there), _tag(edit.wanted))
         for edit in edits
         if edit.place in IMAGES and edit.there is not None
     }
-    for there, wanted in sorted(found):
-        if there != wanted:
+    for live, desired in sorted(tag_pairs):
+        if live != desired:
             yield (
-                f"the node runs Kubernetes {there}, but the spec has {wanted}; applying it would upgrade all nodes at"
-                f" once. Run `meshlab apply --upgrade kubernetes` first, or set {there} in the spec"
+                f"the node runs Kubernetes {live}, but the spec has {desired}; applying it would upgrade all nodes at"
+                f" once. Run `meshlab apply --upgrade kubernetes` first, or set {live} in the spec"
             )
 
 

@@ -1,1 +1,4 @@
-"""What keeps running machines well, and brings etcd back: room, clocks, recovery."""
+"""Maintenance operations on running Talos nodes.
+
+`node_health` covers clocks and full disks, `etcd_space` defragmentation, and `etcd_recovery` snapshots and restores.
+"""

@@ -1,7 +1,7 @@
-"""What troubles a machine before anything fails: a clock that is off, a volume that is nearly full.
+"""Detect and repair clock skew and nearly full volumes on a node.
 
-Source: siderolabs/talos v1.13.9, ``internal/pkg/ntp``: a clock that is off by more than 0.4 s is set at once at a boot,
-and else at the next poll, within 34 minutes.
+Talos steps a clock that is off by more than 0.4 s at boot, or otherwise at the next NTP poll, within 34 minutes
+(siderolabs/talos v1.13.9, ``internal/pkg/ntp``).
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ if TYPE_CHECKING:
     from meshlab.live.talos.client import TalosClient
 
 HARMLESS_S = 1.0
-"""etcd warns from a second on, and certificates go by the second."""
+"""etcd warns about offsets from one second, which is also the resolution of certificate validity."""
 FULL = 0.85
-"""From here on a kubelet deletes images, and at 0.9 it evicts pods (Kubernetes, "Node-pressure Eviction")."""
+"""The usage at which the kubelet deletes images. It evicts pods at 0.9 (Kubernetes, "Node-pressure Eviction")."""
 OF_THE_SYSTEM = "/var"
 _LOOK_S = 6.0
 _VOLUME = re.compile(r"/var(/mnt/[^/]+)?")
@@ -33,14 +33,14 @@ _VOLUME = re.compile(r"/var(/mnt/[^/]+)?")
 
 @dataclass(frozen=True)
 class Troubles:
-    """What one machine says of itself.
+    """A node's volume usage and clock offset.
 
     Parameters
     ----------
-    used
-        How full each volume is, from 0 to 1, by where it is mounted.
-    ahead
-        Seconds that its clock is ahead of its time server's; None where that does not answer it.
+    volume_usage
+        The used fraction of each volume, by mount point.
+    clock_offset_s
+        How far the clock is ahead of its NTP server; None if the server is unreachable.
     """
 
     used: Mapping[str, float]
@@ -52,24 +52,19 @@ class Troubles:
 
     @property
     def clock(self) -> str:
-        """How its clock is, in words that follow "is"."""
+        """A phrase that completes "The clock is ..."."""
         if self.ahead is None:
             return "unverified because its time server is unreachable"
         return f"{duration(abs(self.ahead))} {'ahead of' if self.ahead > 0 else 'behind'} its time server"
 
 
 def troubles(context: Context, address: str) -> Troubles:
-    """Asks a machine.
-
-    Raises
-    ------
-    StepFailed
-        It does not answer.
-    """
+    """Read a node's volume usage and clock offset. Raises `StepFailed` if the node is unreachable."""
     with talos_errors(f"querying {address}"), context.connections.talos(address, timeout_s=_LOOK_S) as client:
-        own = (one for one in client.mounts() if one.size and _VOLUME.fullmatch(one.mounted_on))
+        mounts = (mount for mount in client.mounts() if mount.size and _VOLUME.fullmatch(mount.mounted_on))
         return Troubles(
-            {str(one.mounted_on): round(1 - one.available / one.size, 3) for one in own}, _ahead(client)
+            {str(mount.mounted_on): round(1 - mount.available / mount.size, 3) for mount in mounts},
+            _ahead(client),
         )
 
 
@@ -77,36 +72,37 @@ def _ahead(client: TalosClient) -> float | None:
     from meshlab.live.talos.errors import TalosError
 
     try:
-        found = client.clock()
-    except TalosError:  # it does not reach its server
+        reply = client.clock()
+    except TalosError:  # the node cannot reach its NTP server
         return None
-    return float(found.localtime.ToNanoseconds() - found.remotetime.ToNanoseconds()) / 1e9
+    return float(reply.localtime.ToNanoseconds() - reply.remotetime.ToNanoseconds()) / 1e9
 
 
 class ClockIsRight(Waiting):
-    """A machine's clock goes with its time server's. Settings: `address`."""
+    """Wait until a node's clock agrees with its NTP server. Settings: `address`."""
 
     name = "talos.clock"
     patience = "machine_running"
 
     def look(self, context: Context) -> Probe:
-        now = troubles(context, str(self.settings["address"]))
-        if now.ahead is None or now.clock_is_off:
-            return Absent(f"the node's clock is {now.clock}")
-        return Found({"ahead_s": round(now.ahead, 3)})
+        health = troubles(context, str(self.settings["address"]))
+        if health.ahead is None or health.clock_is_off:
+            return Absent(f"the node's clock is {health.clock}")
+        return Found({"ahead_s": round(health.ahead, 3)})
 
 
 class Empty(Reboot):
-    """Boots a machine with an empty system volume. Settings: `address`; for a master those of `Member`.
+    """Wipe EPHEMERAL and reboot. Settings: `address`, and those of `RemoveEtcdMember` for a control-plane node.
 
-    The others take a master out of etcd first: on a full disk its own may not run, and could not leave.
+    Its peers first remove a control-plane node from etcd. With a full disk, its etcd may be down and unable to
+    leave.
     """
 
     name = "talos.empty"
 
     def perform(self, context: Context) -> Result:
         if "control_plane" in self.settings:
-            self._boot_id(context)  # who does not answer keeps his vote
+            self._boot_id(context)  # fail before removing the member if the node is unreachable
             Member(self.step).undo(context)
         return super().perform(context)
 

@@ -1,6 +1,6 @@
-"""etcd anew from the last copy: saved first, the old data emptied on every master that is left, then founded from it.
+"""Disaster recovery of etcd: save a snapshot, wipe the remaining members, and bootstrap from the snapshot.
 
-Sources: facts talos-omni-kubespan §5.5; siderolabs/talos v1.14.0-rc.1, ``pkg/system/services/etcd.go`` of machined.
+Source: siderolabs/talos v1.14.0-rc.1, ``pkg/system/services/etcd.go`` of machined.
 """
 
 from __future__ import annotations
@@ -22,41 +22,41 @@ from meshlab.provision.systems.talos.cluster_operations import patiently
 
 DATABASE = "/var/lib/etcd/member/snap/db"
 EMPTY = "Preparing"
-"""The state of etcd's service while it has no data and waits to be founded, or to join."""
+"""The state of the etcd service while it has no data and is waiting to bootstrap or join."""
 PIECE = 1 << 16
 WRITTEN_S = 1.0
-"""After this long etcd has written what it applied (``--backend-batch-interval``, 100 ms)."""
+"""Long enough for etcd to flush the applied entries (``--backend-batch-interval`` is 100 ms)."""
 
 
 class Save(Operation):
-    """Saves what a master's etcd holds, sealed in the cluster's workspace; it takes no quorum. Settings: `address`."""
+    """Save one node's etcd data, encrypted, in the state directory. Works without quorum. Settings: `address`."""
 
     name = "talos.save-etcd"
     repeatable = True
 
     def probe(self, context: Context) -> Probe:
-        return Absent()  # each copy is a new one
+        return Absent()  # always take a new snapshot
 
     def perform(self, context: Context) -> Result:
         address = str(self.settings["address"])
         name = f"etcd-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}"
         with talos_errors(self.step.title), context.connections.talos(address) as client:
-            found = Examined(_held(client, context))
-            size = copies(context).keep(name, found)
+            snapshot = Examined(_held(client, context))
+            size_bytes = copies(context).keep(name, snapshot)
         try:
-            kind = found.kind
+            kind = snapshot.kind
         except NotEtcd as error:
             raise StepFailed(f"{self.step.title}: {error}", "retry") from None
         return {
             "copy": name,
-            "bytes": size,
+            "bytes": size_bytes,
             "kind": kind,
-            "said": f"saved encrypted snapshot {name} ({size / 1000000.0:.1f} MB)",
+            "said": f"saved encrypted snapshot {name} ({size_bytes / 1000000.0:.1f} MB)",
         }
 
 
 class Empty(Operation):
-    """Wipes etcd's data on one master: the partition that holds it; configuration, identity and user volumes stay.
+    """Wipe EPHEMERAL, which contains etcd's data. The node's config, identity and user volumes are preserved.
 
     Settings: `address`.
     """
@@ -69,7 +69,7 @@ class Empty(Operation):
 
     def unmet(self, context: Context) -> tuple[str, ...]:
         address = str(self.settings["address"])
-        # The list takes a quorum. An answer that is lost must not cost the data.
+        # Listing members requires quorum. Try three times, so that one lost response does not cause a wipe.
         if any(etcd_members(context, address) for _ in range(3)):
             return (f"etcd on {address} has regained quorum; no recovery is needed",)
         return ()
@@ -78,15 +78,15 @@ class Empty(Operation):
         address = str(self.settings["address"])
         with talos_errors(self.step.title, changing=True), context.connections.talos(address) as client:
             client.reset(graceful=False, reboot=True, wipe=("EPHEMERAL",))
-        patience = context.target.patience.machine_running
-        return context.wait_until(lambda: patiently(lambda: self.probe(context)), patience, self.step.title)
+        timeout_s = context.target.patience.machine_running
+        return context.wait_until(lambda: patiently(lambda: self.probe(context)), timeout_s, self.step.title)
 
 
 class Recover(Operation):
-    """Founds etcd on one master with the keys of a copy, once every other master's is empty.
+    """Bootstrap etcd on one node from a snapshot, once every remaining control-plane node is wiped.
 
-    Settings: `address`; `control_plane`, all that are left; the copy: `saved_by`, the step that saved it, a `copy` by
-    its name, or a `file`.
+    Settings: `address`; `control_plane`, the remaining nodes; and the snapshot, as `saved_by` (a step ID),
+    `copy` (the name of a saved snapshot), or `file` and `sha256`.
     """
 
     name = "talos.recover-etcd"
@@ -95,29 +95,28 @@ class Recover(Operation):
         address = str(self.settings["address"])
         if members := etcd_members(context, address):
             return Found({"members": len(members)})
-        if (
-            state := etcd_state(context, address)
-        ) != EMPTY:  # it was founded, and starts; or the answer was lost
+        state = etcd_state(context, address)
+        if state != EMPTY:  # etcd is starting after the bootstrap, or the member list response was lost
             raise StepFailed(f"etcd on {address} is {state} but lists no members yet", "retry")
         return Absent("no etcd member is listed yet")
 
     def unmet(self, context: Context) -> tuple[str, ...]:
         states = {address: etcd_state(context, address) for address in self.settings["control_plane"]}
         return tuple(
-            f"etcd on {at} is {state}, not wiped: the restore needs empty etcd data"
-            for at, state in states.items()
+            f"etcd on {address} is {state}, not wiped: the restore needs empty etcd data"
+            for address, state in states.items()
             if state != EMPTY
         )
 
     def perform(self, context: Context) -> Result:
         address = str(self.settings["address"])
-        patience = context.target.patience
+        timeouts = context.target.patience
         with talos_errors(self.step.title, changing=True), context.connections.talos(address) as client:
-            found = Examined(self._copy(context))
-            client.etcd_recover(found, timeout_s=patience.machine_running)
-            client.bootstrap(recover_etcd=True, recover_skip_hash_check=found.kind == "database")
+            snapshot = Examined(self._copy(context))
+            client.etcd_recover(snapshot, timeout_s=timeouts.machine_running)
+            client.bootstrap(recover_etcd=True, recover_skip_hash_check=snapshot.kind == "database")
         return context.wait_until(
-            lambda: patiently(lambda: self.probe(context)), patience.etcd_voters, self.step.title
+            lambda: patiently(lambda: self.probe(context)), timeouts.etcd_voters, self.step.title
         )
 
     def _copy(self, context: Context) -> Iterable[bytes]:
@@ -128,37 +127,37 @@ class Recover(Operation):
                     raise StepFailed(f"{self.step.title}: {path} has changed since planning; plan again")
             return pieces_of(path)
         name = str(self.settings.get("copy") or context.result(str(self.settings["saved_by"]))["copy"])
-        return (part for piece in copies(context).read(name) for part in _cut(piece))
+        return (part for chunk in copies(context).read(name) for part in _cut(chunk))
 
 
 def _held(client: Any, context: Context) -> Iterator[bytes]:
-    """Gives what a master's etcd holds: a snapshot, else the database file, which is at rest where nobody can write.
+    """Yield an etcd snapshot, or the raw database file if that fails.
 
-    An etcd without a leader may refuse a snapshot, and one that does not run gives none.
+    A stopped or leaderless etcd may not serve a snapshot. It accepts no writes either, so its file is consistent.
     """
     from meshlab.live.talos.errors import TalosError
 
-    pieces = client.etcd_snapshot()
+    chunks = client.etcd_snapshot()
     try:
-        first = next(pieces)
+        first = next(chunks)
     except TalosError:
         context.stop.wait(WRITTEN_S)
         yield client.read(DATABASE, timeout_s=600.0)
         return
     yield first
-    yield from pieces
+    yield from chunks
 
 
 def copies(context: Context) -> Copies:
-    """Gives the sealed copies of a cluster."""
+    """Return the store of the cluster's encrypted snapshots."""
     return Copies(Workspace.locate(context.target, context.cluster), context.strongbox)
 
 
 def pieces_of(path: Path) -> Iterator[bytes]:
-    """Gives a file in pieces that fit into a message."""
+    """Yield a file in chunks that fit in a gRPC message."""
     with path.open("rb") as file:
-        while piece := file.read(PIECE):
-            yield piece
+        while chunk := file.read(PIECE):
+            yield chunk
 
 
 def _cut(piece: Any) -> Iterator[bytes]:

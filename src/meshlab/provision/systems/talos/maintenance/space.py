@@ -1,7 +1,9 @@
-"""Room in etcd's database: what its free pages take is given back, one member at a time, and a full one writes again.
+"""Operations that defragment an etcd member and clear the NOSPACE alarm.
 
-Sources: etcd 3.6, "Maintenance" (space quota, defragmentation) and server/etcdserver/apply; siderolabs/talos v1.13.9,
-EtcdDefragment and EtcdAlarmDisarm of machined, which Omni lets an operator call too (omni v1.10.4, talos_backend.go).
+Sources: etcd 3.6, "Maintenance" (space quota, defragmentation) and server/etcdserver/apply; siderolabs/talos
+v1.13.9,
+EtcdDefragment and EtcdAlarmDisarm of machined, which Omni lets an operator call too (omni v1.10.4,
+talos_backend.go).
 """
 
 from __future__ import annotations
@@ -15,21 +17,21 @@ from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
 
 NOSPACE = 1
-"""`machine.EtcdMemberAlarm.AlarmType`."""
+"""A value of `machine.EtcdMemberAlarm.AlarmType`."""
 FULL = 0.8
-"""A database of which this part is in use is not worth defragmenting."""
+"""A database is worth defragmenting if less than this fraction of its file is in use."""
 STANDS_S = 900.0
-"""How long a member may take: reports have 30 to 40 s for 8 GB on a quick disk (etcd issue 9222)."""
+"""Per member. Users report 30 to 40 s for 8 GB on a fast disk (etcd issue 9222)."""
 
 
 @dataclass(frozen=True)
 class Room:
-    """What one member says of its database, in bytes: its file, and what of that holds keys."""
+    """The size of one member's database file, and the part of it that is in use."""
 
     file: int
     used: int
     full: bool = False
-    """Whether etcd refuses writes for want of space, whichever member that is of."""
+    """Whether any member has raised the NOSPACE alarm, which makes etcd reject writes."""
 
     @property
     def worth_it(self) -> bool:
@@ -40,15 +42,9 @@ class Room:
 
 
 def room(context: Context, address: str) -> Room:
-    """Asks a master about the database of its etcd.
-
-    Raises
-    ------
-    StepFailed
-        It gives no answer, or its etcd does not run.
-    """
-    what = f"reading the etcd database size on {address}"
-    with talos_errors(what), context.connections.talos(address, timeout_s=LOOK_S) as client:
+    """Read a member's database size. Raises `StepFailed` if the node is unreachable or its etcd is not running."""
+    action = f"reading the etcd database size on {address}"
+    with talos_errors(action), context.connections.talos(address, timeout_s=LOOK_S) as client:
         status = client.etcd_status()
         alarms = client.etcd_alarms()
     full = any(int(alarm.alarm) == NOSPACE for alarm in alarms)
@@ -56,14 +52,14 @@ def room(context: Context, address: str) -> Room:
 
 
 class Defragment(Operation):
-    """Gives back what one member's free pages take. It answers nobody meanwhile. Settings: `address`."""
+    """Reclaim one member's free pages. The member blocks all requests meanwhile. Settings: `address`."""
 
     name = "talos.defragment"
     repeatable = True
 
     def probe(self, context: Context) -> Probe:
-        found = room(context, str(self.settings["address"]))
-        return Absent(str(found)) if found.worth_it else Found({"bytes": found.file})
+        usage = room(context, str(self.settings["address"]))
+        return Absent(str(usage)) if usage.worth_it else Found({"bytes": usage.file})
 
     def perform(self, context: Context) -> Result:
         address = str(self.settings["address"])
@@ -75,7 +71,7 @@ class Defragment(Operation):
 
 
 class Disarm(Operation):
-    """Lets etcd take writes again after it was full. Settings: `address`, of any master."""
+    """Clear the NOSPACE alarm so that etcd accepts writes. Settings: `address`, of any control-plane node."""
 
     name = "talos.disarm"
     repeatable = True
