@@ -1,4 +1,4 @@
-# What of terraform-aws-modules/ec2-instance/aws (6.4.0) says what a machine is; before 6.0 its disks were lists.
+# The subset of terraform-aws-modules/ec2-instance/aws (6.4.0) that defines a machine. Before 6.0, disks were lists.
 variable "create" { default = true }
 variable "name" { default = "" }
 variable "tags" { default = {} }

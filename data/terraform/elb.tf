@@ -1,4 +1,4 @@
-# What of terraform-aws-modules/elb/aws (4.0.2) says which machines are behind a load balancer.
+# The subset of terraform-aws-modules/elb/aws (4.0.2) that attaches machines to a load balancer.
 variable "name" { default = "" }
 variable "listener" { default = [] }
 variable "instances" { default = [] }

@@ -1,4 +1,4 @@
-# What of terraform-aws-modules/vpc/aws (6.6.0) says where machines are: its subnets with their zones.
+# The subset of terraform-aws-modules/vpc/aws (6.6.0) that defines subnets and their zones.
 variable "name" { default = "" }
 variable "cidr" { default = "10.0.0.0/16" }
 variable "azs" { default = [] }

@@ -1,4 +1,4 @@
-"""Fixtures of the notebook tests: a JupyterLab, the script that makes the notebooks."""
+"""Fixtures for notebook tests: a JupyterLab server, a browser and the notebook build script."""
 
 from __future__ import annotations
 
@@ -28,15 +28,15 @@ def script() -> ModuleType:
 @pytest.fixture(scope="session")
 def browser() -> str:
     needs.package("playwright", "playwright")
-    found = chromium()
-    if found is None:
+    executable = chromium()
+    if executable is None:
         needs.skip("Chromium")
-    return found
+    return executable
 
 
 @pytest.fixture(scope="module")
 def lab(browser: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    """A JupyterLab on a copy of the notebooks, so that nothing is written beside the originals."""
+    """A JupyterLab server on a temporary copy of the notebooks, so that the checkout stays clean."""
     scratch = tmp_path_factory.mktemp("lab")
     root = scratch / "project" / "notebooks"
     root.mkdir(parents=True)

@@ -1,4 +1,4 @@
-"""A notebook as different people have it: light or dark, on a laptop or a large screen, without a mouse."""
+"""Notebook accessibility checks across themes, screen widths and keyboard navigation."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ CONTROL = "a[href], button, input, select, textarea, summary, [role=slider], [ro
 
 
 def choose_theme(shown: Any, theme: str) -> None:
-    """Changes JupyterLab's theme, and waits until the page has it."""
+    """Switch JupyterLab's theme and wait until it is applied."""
     shown.evaluate(
         "theme => window.jupyterapp.commands.execute('apputils:change-theme', {theme})", f"JupyterLab {theme}"
     )
@@ -24,18 +24,18 @@ def choose_theme(shown: Any, theme: str) -> None:
 
 
 def too_wide(shown: Any, selector: str) -> list[str]:
-    """Gives what has to be scrolled sideways in parts of the page."""
-    found: list[str] = shown.locator(selector).evaluate_all(
+    """Return the elements under `selector` that need horizontal scrolling."""
+    problems: list[str] = shown.locator(selector).evaluate_all(
         """parts => parts.flatMap(part => [part, ...part.querySelectorAll("*")])
             .filter(n => n.scrollWidth > n.clientWidth + 1)
             .filter(n => ["auto", "scroll"].includes(getComputedStyle(n).overflowX))
             .map(n => `${n.scrollWidth} px in ${n.clientWidth}: ${n.outerHTML.slice(0, 160)}`)"""
     )
-    return found
+    return problems
 
 
 def out_of_reach(shown: Any, panel: Any) -> list[str]:
-    """Gives the controls of a panel that the tab key does not come to, from the first of them on."""
+    """Return the panel's controls that cannot be reached by tabbing from the first."""
     panel.evaluate(
         """(panel, control) => {
             panel.unreached = new Set([...panel.querySelectorAll(control)]
@@ -49,18 +49,18 @@ def out_of_reach(shown: Any, panel: Any) -> list[str]:
     )
     while panel.evaluate(inside):
         shown.keyboard.press("Tab")
-    left: list[str] = panel.evaluate("panel => [...panel.unreached].map(n => n.outerHTML.slice(0, 160))")
-    return left
+    unreached: list[str] = panel.evaluate("panel => [...panel.unreached].map(n => n.outerHTML.slice(0, 160))")
+    return unreached
 
 
 def hindrances(shown: Any, pictures: Path) -> list[str]:
-    """Gives what hinders somebody in the notebook's outputs, in each theme and width; pictures of the panels are left.
+    """Return accessibility problems in each theme and width, and save screenshots of the panels.
 
-    The page is light afterwards, and as wide as before.
+    Afterwards the page has the light theme and its original width.
     """
     size = shown.viewport_size
     panels = shown.locator(PANEL).all()
-    found = [f"no key reaches {control}" for panel in panels for control in out_of_reach(shown, panel)]
+    problems = [f"no key reaches {control}" for panel in panels for control in out_of_reach(shown, panel)]
     for theme in reversed(THEMES):
         choose_theme(shown, theme)
         for width in WIDTHS:
@@ -68,7 +68,7 @@ def hindrances(shown: Any, pictures: Path) -> list[str]:
             shown.wait_for_function("width => window.jupyterapp.shell.node.offsetWidth === width", arg=width)
             for number in range(len(panels)):
                 look(shown, f"{PANEL} >> nth={number}", pictures / f"panel-{number}-{theme}-{width}.png")
-            met = [*inaccessible(shown, OUTPUT), *too_wide(shown, PANEL)]
-            found += [f"{theme}, {width} px: {one}" for one in met]
+            violations = [*inaccessible(shown, OUTPUT), *too_wide(shown, PANEL)]
+            problems += [f"{theme}, {width} px: {violation}" for violation in violations]
     shown.set_viewport_size(size)
-    return found
+    return problems

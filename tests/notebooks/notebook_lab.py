@@ -1,4 +1,4 @@
-"""A JupyterLab of its own for a test, and a person's hands in it: open, run, click, read."""
+"""An isolated JupyterLab server and Playwright helpers for driving notebooks in tests."""
 
 from __future__ import annotations
 
@@ -27,31 +27,31 @@ POLL_MS = 200
 
 
 def chromium() -> str | None:
-    """Gives the browser's path; None where there is none."""
+    """Return the browser's path, or None if it is not installed."""
     return next(filter(None, map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))), None)
 
 
 def axe() -> str | None:
-    """Gives the text of axe-core, which knows what a screen reader and a keyboard need; None where it is not there."""
+    """Return the source of the axe-core accessibility checker, or None if it is not installed."""
     if importlib.util.find_spec("axe_playwright_python") is None:
         return None
     return (resources.files("axe_playwright_python") / "axe.min.js").read_text(encoding="utf-8")
 
 
 class Lab:
-    """A running JupyterLab: its address, its token, its process. It serves the folder above the notebooks."""
+    """A JupyterLab process that serves the parent of the notebook directory `root`."""
 
     def __init__(
         self, root: Path, scratch: Path, env: dict[str, str] | None = None, python: str = sys.executable
     ) -> None:
         self.root = root
-        with socket.socket() as free:
-            free.bind(("127.0.0.1", 0))
-            self.port = int(free.getsockname()[1])
+        with socket.socket() as probe:
+            probe.bind(("127.0.0.1", 0))
+            self.port = int(probe.getsockname()[1])
         self.token = secrets.token_hex(16)
         scratch.mkdir(parents=True, exist_ok=True)
         self.log = scratch / "lab.log"
-        places = {
+        directories = {
             name: str(scratch / name.lower())
             for name in (
                 "JUPYTER_CONFIG_DIR",
@@ -61,12 +61,12 @@ class Lab:
                 "IPYTHONDIR",
             )
         }
-        quiet = Path(places["JUPYTER_CONFIG_DIR"]) / "labconfig" / "page_config.json"
-        quiet.parent.mkdir(parents=True)
+        page_config = Path(directories["JUPYTER_CONFIG_DIR"]) / "labconfig" / "page_config.json"
+        page_config.parent.mkdir(parents=True)
         disabled = {"@jupyterlab/apputils-extension:announcements": True}
-        quiet.write_text(json.dumps({"disabledExtensions": disabled, "buildCheck": False}))
-        # Every cell stays in the page, also those that are scrolled away.
-        tracker = Path(places["JUPYTERLAB_SETTINGS_DIR"]) / "@jupyterlab" / "notebook-extension"
+        page_config.write_text(json.dumps({"disabledExtensions": disabled, "buildCheck": False}))
+        # Keep off-screen cells in the DOM.
+        tracker = Path(directories["JUPYTERLAB_SETTINGS_DIR"]) / "@jupyterlab" / "notebook-extension"
         tracker.mkdir(parents=True)
         (tracker / "tracker.jupyterlab-settings").write_text(json.dumps({"windowingMode": "none"}))
         arguments = [
@@ -89,7 +89,7 @@ class Lab:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                env={**os.environ, **places, **(env or {})},
+                env={**os.environ, **directories, **(env or {})},
                 cwd=root.parent,
             )
         try:
@@ -115,8 +115,8 @@ class Lab:
             method=method,
             headers={"Authorization": f"token {self.token}"},
         )
-        with urllib.request.urlopen(request, timeout=60) as answer:
-            return json.loads(answer.read() or b"null")
+        with urllib.request.urlopen(request, timeout=60) as response:
+            return json.loads(response.read() or b"null")
 
     def url(self, notebook: str) -> str:
         return f"http://127.0.0.1:{self.port}/lab/tree/{self.root.name}/{notebook}?token={self.token}&reset"
@@ -124,12 +124,12 @@ class Lab:
     def kernel_pids(self) -> list[int]:
         import psutil
 
-        found = []
+        results = []
         for child in psutil.Process(self.process.pid).children(recursive=True):
-            with contextlib.suppress(psutil.Error):  # it has just ended
+            with contextlib.suppress(psutil.Error):  # the process may have just exited
                 if "ipykernel_launcher" in " ".join(child.cmdline()):
-                    found.append(child.pid)
-        return found
+                    results.append(child.pid)
+        return results
 
     def stop(self) -> None:
         import psutil
@@ -148,7 +148,7 @@ class Lab:
 
 
 def until(holds: Callable[[], bool], seconds: float, what: str, why: Callable[[], str] = lambda: "") -> None:
-    """Polls until something holds."""
+    """Poll until `condition` is true; fail the test on timeout."""
     end = time.monotonic() + seconds
     while not holds():
         assert time.monotonic() < end, f"{what} took more than {seconds:.0f} s. {why()}"
@@ -157,11 +157,11 @@ def until(holds: Callable[[], bool], seconds: float, what: str, why: Callable[[]
 
 @contextmanager
 def opened() -> Iterator[Any]:
-    """Gives a running browser."""
+    """Yield a headless Chromium."""
     from playwright.sync_api import sync_playwright
 
-    with sync_playwright() as play:
-        browser = play.chromium.launch(
+    with sync_playwright() as playwright:
+        browser = playwright.chromium.launch(
             executable_path=chromium(),
             args=[
                 "--no-sandbox",
@@ -187,25 +187,25 @@ def page(
     height: int = 1000,
     file_browser: bool = False,
 ) -> Iterator[Any]:
-    """Gives a page with a notebook open, in a browser of its own if none is given.
+    """Yield a page with the notebook open, launching a browser if necessary.
 
-    Afterwards nothing may have been asked of anyone else.
+    On exit, assert that the page made no external requests.
     """
-    asked: list[str] = []
+    requested_urls: list[str] = []
     with nullcontext(browser) if browser else opened() as running:
-        shown = running.new_page(viewport={"width": width, "height": height})
-        shown.set_default_timeout(PATIENCE_S * 1000)
-        shown.on("request", lambda request: asked.append(request.url))
-        shown.goto(lab.url(notebook))
-        shown.wait_for_selector(".jp-Notebook .jp-Cell")
-        wait_for_kernel(shown)
+        tab = running.new_page(viewport={"width": width, "height": height})
+        tab.set_default_timeout(PATIENCE_S * 1000)
+        tab.on("request", lambda request: requested_urls.append(request.url))
+        tab.goto(lab.url(notebook))
+        tab.wait_for_selector(".jp-Notebook .jp-Cell")
+        wait_for_kernel(tab)
         if not file_browser:
-            shown.evaluate("() => window.jupyterapp.commands.execute('application:toggle-left-area')")
-        yield shown
-        shown.close()
+            tab.evaluate("() => window.jupyterapp.commands.execute('application:toggle-left-area')")
+        yield tab
+        tab.close()
     local = ("http://127.0.0.1:", "ws://127.0.0.1:", "data:", "blob:", "about:")
-    foreign = [url for url in asked if not url.startswith(local)]
-    assert asked and not foreign, f"the page asked others: {foreign}"
+    foreign = [url for url in requested_urls if not url.startswith(local)]
+    assert requested_urls and not foreign, f"the page asked others: {foreign}"
 
 
 def wait_for_kernel(shown: Any) -> None:
@@ -217,7 +217,7 @@ def wait_for_kernel(shown: Any) -> None:
 
 
 def run_all(shown: Any, seconds: float = 2 * PATIENCE_S) -> None:
-    """Runs every cell and waits until the kernel is done with them."""
+    """Run all cells and wait until they finish or one fails."""
     shown.evaluate("() => window.jupyterapp.commands.execute('notebook:clear-all-cell-outputs')")
     shown.evaluate("() => { window.jupyterapp.commands.execute('notebook:run-all-cells'); }")
     shown.wait_for_function(
@@ -234,28 +234,27 @@ def run_all(shown: Any, seconds: float = 2 * PATIENCE_S) -> None:
 
 
 def outputs(shown: Any) -> list[dict[str, Any]]:
-    """Gives all outputs of the notebook's cells, in order."""
-    found: list[dict[str, Any]] = shown.evaluate(
+    """Return all cell outputs in order."""
+    results: list[dict[str, Any]] = shown.evaluate(
         """() => [...window.jupyterapp.shell.currentWidget.content.model.cells].filter(c => c.type === 'code')
             .flatMap(c => [...Array(c.outputs.length).keys()].map(i => c.outputs.get(i).toJSON()))"""
     )
-    return found
+    return results
 
 
 def errors(shown: Any) -> list[str]:
-    """Gives the tracebacks that the notebook shows."""
-    return ["\n".join(o["traceback"]) for o in outputs(shown) if o["output_type"] == "error"]
+    return ["\n".join(output["traceback"]) for output in outputs(shown) if output["output_type"] == "error"]
 
 
 def look(shown: Any, selector: str, path: Path) -> None:
-    """Takes a picture of one part of the page."""
+    """Save a screenshot of the first element that matches `selector`."""
     part = shown.locator(selector).first
     part.scroll_into_view_if_needed()
     part.screenshot(path=str(path))
 
 
 def unnamed(shown: Any, selector: str) -> list[str]:
-    """Gives the controls of a part of the page that have no name for a screen reader."""
+    """Return the controls under `selector` that have no accessible name."""
     text = shown.locator(selector).first.aria_snapshot()
     kinds = ("checkbox", "slider", "combobox", "textbox", "button", "spinbutton", "progressbar", "img")
     lines = [line.strip().removeprefix("- ") for line in text.splitlines()]
@@ -265,12 +264,12 @@ def unnamed(shown: Any, selector: str) -> list[str]:
 
 
 def inaccessible(shown: Any, selector: str) -> list[str]:
-    """Gives what axe-core finds serious or critical in parts of the page; nothing where there is no axe-core."""
+    """Return serious, critical and heading violations under `selector`. Empty if axe-core is not installed."""
     script = axe()
     if script is None:
         return []
     shown.evaluate(script)
-    found: list[str] = shown.evaluate(
+    results: list[str] = shown.evaluate(
         """async (selector) => {
             const parts = [...document.querySelectorAll(selector)];
             const result = await axe.run({include: parts}, {resultTypes: ["violations"]});
@@ -280,4 +279,4 @@ def inaccessible(shown: Any, selector: str) -> list[str]:
         }""",
         selector,
     )
-    return found
+    return results

@@ -59,8 +59,8 @@ class PlanPanel:
         return self._stop_after(before)
 
     def completed(self, status: str = "") -> int:
-        found = re.search(r"(\d+) of \d+ steps", status or self.status())
-        return int(found[1]) if found else 0
+        match = re.search(r"(\d+) of \d+ steps", status or self.status())
+        return int(match[1]) if match else 0
 
     def _stop_after(self, before: int) -> str:
         def stopped() -> bool:
@@ -74,7 +74,7 @@ class PlanPanel:
         return str(self.node.locator('[aria-selected="true"]:has(.waiting)').get_attribute("data-step"))
 
     def layout_problems(self) -> list[str]:
-        """Scroll to the panel and report what keeps its controls and diagram from being read together."""
+        """Return the layout problems that prevent viewing the controls and diagram together."""
         image = self.node.locator(".meshlab-diagram img")
         image.wait_for()
         self.node.evaluate("node => node.scrollIntoView({block: 'start'})")

@@ -1,6 +1,6 @@
-"""Bring-up and post-mortem on one embedded cluster: by a person in a browser, then headless from top to bottom.
+"""End-to-end notebook tests on a shared emulated cluster, both in a browser and headless.
 
-The cluster is brought up once: in the browser where there is one, else by notebook 02 itself.
+The cluster is provisioned once: through the browser if available, otherwise by executing notebook 02.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ ROOT = Path(__file__).resolve().parents[2]
 
 @dataclass
 class Seen:
-    """What a person saw in the browser on the way to a cluster."""
+    """Page contents and measurements captured during the bring-up."""
 
     folder: Path
     pictures: Path
@@ -82,7 +82,7 @@ class Seen:
 
 @pytest.fixture(scope="module")
 def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """A folder with the notebooks, and a state directory of its own for the embedded cluster."""
+    """A copy of the notebooks, with an isolated state directory for the emulated cluster."""
     if taken():
         needs.skip("free addresses")
     scratch = tmp_path_factory.mktemp("world")
@@ -99,7 +99,7 @@ def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 
 @pytest.fixture(scope="module")
 def server(place: Path) -> Iterator[Lab | None]:
-    """A JupyterLab where there is a browser for it."""
+    """A JupyterLab server, or None if no browser is installed."""
     lab = Lab(place, place.parent.parent) if chromium() else None
     yield lab
     if lab:
@@ -110,23 +110,23 @@ def server(place: Path) -> Iterator[Lab | None]:
 def cluster(
     place: Path, server: Lab | None, script: ModuleType, tmp_path_factory: pytest.TempPathFactory
 ) -> Seen:
-    seen = Seen(place, tmp_path_factory.mktemp("pictures"))
+    observations = Seen(place, tmp_path_factory.mktemp("pictures"))
     if server:
-        by_hand(server, seen)
+        by_hand(server, observations)
     else:
         execute(script, BRING_UP, place)
-    return seen
+    return observations
 
 
 def taken() -> bool:
-    """Whether another embedded cluster has the addresses of the reference cluster."""
+    """Return whether another emulated cluster is using the reference cluster's addresses."""
     with socket.socket() as probe:
         probe.settimeout(1.0)
         return probe.connect_ex(("127.20.1.11", 50000)) == 0 or probe.connect_ex(("127.40.0.11", 50000)) == 0
 
 
 def execute(script: ModuleType, name: str, place: Path, parameter: tuple[str, str] | None = None) -> Any:
-    """Runs a notebook with the approval from outside; its widgets' state is kept for the search for secrets."""
+    """Run a notebook with pre-approval, saving widget state so that it can be scanned for secrets."""
     notebook = script.from_source(name)
     (cell,) = (cell for cell in notebook.cells if "parameters" in cell.metadata.get("tags", []))
     default = cell.source
@@ -141,36 +141,36 @@ def execute(script: ModuleType, name: str, place: Path, parameter: tuple[str, st
 
 
 def mutating_calls() -> int:
-    """Gives how many calls changed something in the emulated cloud so far."""
+    """Return the number of mutating calls to the AWS emulator so far."""
     lines = (lifecycle.state_dir() / "aws-requests.jsonl").read_text().splitlines()
     return sum(call["mutating"] and not call["dry_run"] for call in map(json.loads, lines))
 
 
 def by_hand(server: Lab, seen: Seen) -> None:
     """Approve notebook 02's plan, step through it, kill the kernel during a pause, then finish the run."""
-    with page(server, f"{BRING_UP}.ipynb", width=1440, file_browser=True) as shown:
-        run_all(shown)
-        panel = shown.locator(".meshlab-bringup-panel")
-        (seen.gate,) = errors(shown)
+    with page(server, f"{BRING_UP}.ipynb", width=1440, file_browser=True) as tab:
+        run_all(tab)
+        panel = tab.locator(".meshlab-bringup-panel")
+        (seen.gate,) = errors(tab)
         panel.scroll_into_view_if_needed()
         panel.get_by_role("option", name="Initialise Vault").click()
         panel.get_by_text("This step cannot be undone").wait_for()
         steps = panel.get_by_role("listbox")
         steps.focus()
-        shown.keyboard.press("Home")
+        tab.keyboard.press("Home")
         panel.locator(".meshlab-preview", has_text="Check the AWS account").wait_for()
-        seen.unnamed = unnamed(shown, ".meshlab-bringup-panel")
-        seen.inaccessible = inaccessible(shown, OUTPUT)
-        seen.too_wide = too_wide(shown, ".meshlab-bringup-panel")
-        look(shown, ".meshlab-bringup-panel", seen.pictures / "plan.png")
+        seen.unnamed = unnamed(tab, ".meshlab-bringup-panel")
+        seen.inaccessible = inaccessible(tab, OUTPUT)
+        seen.too_wide = too_wide(tab, ".meshlab-bringup-panel")
+        look(tab, ".meshlab-bringup-panel", seen.pictures / "plan.png")
 
-        field_ = panel.get_by_label("approval")
+        approval_input = panel.get_by_label("approval")
         apply = panel.get_by_role("button", name="Next step")
-        field_.fill("go")
+        approval_input.fill("go")
         apply.click()
         panel.get_by_role("alert").filter(has_text="type exactly").wait_for()
         seen.alert = panel.get_by_role("alert").filter(has_text="type exactly").text_content()
-        controls = PlanPanel(shown)
+        controls = PlanPanel(tab)
         seen.destination = controls.destination()
         seen.hold_at.append(top_of(panel, "Pause"))
         seen.stops.append(controls.approve_and_step())
@@ -179,39 +179,39 @@ def by_hand(server: Lab, seen: Seen) -> None:
         seen.hold_at.append(top_of(panel, "Pause"))
         seen.followed = steps.evaluate("list => list.scrollTop")
         seen.layout = controls.layout_problems()
-        look(shown, ".meshlab-bringup-panel", seen.pictures / "held.png")
+        look(tab, ".meshlab-bringup-panel", seen.pictures / "held.png")
         seen.held = panel.locator(".meshlab-status").text_content()
 
         (kernel,) = server.kernel_pids()
         os.kill(kernel, signal.SIGKILL)
         panel.get_by_text("kernel is not responding").wait_for()
         seen.dead = panel.locator(".meshlab-notice").text_content()
-        look(shown, ".meshlab-bringup-panel", seen.pictures / "dead.png")
+        look(tab, ".meshlab-bringup-panel", seen.pictures / "dead.png")
         until(lambda: server.kernel_pids() not in ([], [kernel]), PATIENCE_S, "the kernel's restart")
-        dialog = shown.get_by_role("dialog")
+        dialog = tab.get_by_role("dialog")
         if dialog.count():
-            shown.keyboard.press("Escape")
-        wait_for_kernel(shown)
+            tab.keyboard.press("Escape")
+        wait_for_kernel(tab)
 
-        run_all(shown)
-        panel = shown.locator(".meshlab-bringup-panel")
+        run_all(tab)
+        panel = tab.locator(".meshlab-bringup-panel")
         seen.reattached = controls.status()
         controls.run_and_pause()
         controls.press("Run all")
         seen.status = controls.status()
         seen.steps = panel.locator(".meshlab-step-list").text_content()
-        look(shown, ".meshlab-bringup-panel", seen.pictures / "done.png")
+        look(tab, ".meshlab-bringup-panel", seen.pictures / "done.png")
 
-        def all_seen() -> bool:
-            """A busy host may let a look go unanswered; the notebook then says to look again."""
-            run_all(shown)
-            return not any("could not be verified" in error for error in errors(shown))
+        def rerun_and_verify() -> bool:
+            """Probes can time out on a busy host, in which case the notebook must be rerun."""
+            run_all(tab)
+            return not any("could not be verified" in error for error in errors(tab))
 
         before = mutating_calls()
-        until(all_seen, 2 * PATIENCE_S, "an answer to every look", lambda: str(errors(shown)))
+        until(rerun_and_verify, 2 * PATIENCE_S, "an answer to every look", lambda: str(errors(tab)))
         seen.calls = (before, mutating_calls())
-        assert errors(shown) == []
-        tables = [str(o.get("data", {}).get("text/html", "")) for o in outputs(shown)]
+        assert errors(tab) == []
+        tables = [str(output.get("data", {}).get("text/html", "")) for output in outputs(tab)]
         seen.claims = next(text for text in tables if "all etcd members follow one leader" in text)
         seen.by_hand = True
 
@@ -297,11 +297,11 @@ def test_day_two_runs_its_operation_and_matches_the_committed_outputs(
 def test_plan_notebooks_are_accessible_in_both_themes_at_any_width(
     by_browser: Seen, server: Lab, tmp_path: Path, name: str
 ) -> None:
-    with page(server, f"{name}.ipynb") as shown:
-        run_all(shown)
-        assert {output["ename"] for output in outputs(shown) if "ename" in output} <= {"NotYet"}
-        PlanPanel(shown).destination()
-        assert hindrances(shown, tmp_path) == []
+    with page(server, f"{name}.ipynb") as tab:
+        run_all(tab)
+        assert {output["ename"] for output in outputs(tab) if "ename" in output} <= {"NotYet"}
+        PlanPanel(tab).destination()
+        assert hindrances(tab, tmp_path) == []
 
 
 @pytest.mark.nightly
@@ -316,61 +316,61 @@ def test_post_mortem_names_the_machine_that_was_killed(cluster: Seen, script: Mo
 @pytest.mark.nightly
 @pytest.mark.browser
 def test_the_slider_shows_another_moment(by_browser: Seen, server: Lab, tmp_path: Path) -> None:
-    """Comes after the post-mortem: its incident is recorded, so nothing is broken again."""
+    """Reuse the incident recorded by the preceding post-mortem test."""
     assert (by_browser.folder.parent / "out" / "incident-notebook" / "incident.json").exists()
-    with page(server, f"{POST_MORTEM}.ipynb") as shown:
-        run_all(shown)
-        panel = shown.locator(".meshlab-incident-panel")
+    with page(server, f"{POST_MORTEM}.ipynb") as tab:
+        run_all(tab)
+        panel = tab.locator(".meshlab-incident-panel")
         panel.scroll_into_view_if_needed()
         moment = panel.locator("table.meshlab-moment")
-        until(lambda: unnamed(shown, ".meshlab-incident-panel") == [], PATIENCE_S, "a name of each control")
+        until(lambda: unnamed(tab, ".meshlab-incident-panel") == [], PATIENCE_S, "a name of each control")
         handle = panel.get_by_role("slider", name="time (s)")
         handle.focus()
         # At 0 s the first probe may not have been answered. Each key press is 2.5 s; the fault starts at 10 s.
         for _ in range(3):
-            shown.keyboard.press("PageUp")
+            tab.keyboard.press("PageUp")
         moment.filter(has_text=re.compile(r"master-1\s*● up")).wait_for()
         for _ in range(3):
-            shown.keyboard.press("PageUp")
+            tab.keyboard.press("PageUp")
         moved = lambda: "● up" not in row(moment.text_content())  # noqa: E731
         until(moved, PATIENCE_S, "the table of another moment", moment.text_content)
-        look(shown, ".meshlab-incident-panel", by_browser.pictures / "incident.png")
-        look(shown, ".meshlab-break-panel", by_browser.pictures / "break.png")
-        assert smallest_text(shown, ".meshlab-incident-panel") >= 9.0
-        assert hindrances(shown, tmp_path) == []
+        look(tab, ".meshlab-incident-panel", by_browser.pictures / "incident.png")
+        look(tab, ".meshlab-break-panel", by_browser.pictures / "break.png")
+        assert smallest_text(tab, ".meshlab-incident-panel") >= 9.0
+        assert hindrances(tab, tmp_path) == []
 
 
 def top_of(panel: Any, name: str) -> float:
-    """Gives how far below the panel's top a button stands."""
+    """Return a button's distance from the top of the panel, in pixels."""
     box = panel.bounding_box()
     button = panel.get_by_role("button", name=name).bounding_box()
     return round(button["y"] - box["y"], 1)
 
 
 def smallest_text(shown: Any, selector: str) -> float:
-    """Gives the height in pixels of a text of 6.5 points, the smallest there is, in the pictures of a panel."""
-    found: float = shown.locator(selector).first.evaluate(
+    """Return the rendered height of 6.5 pt text, the smallest used, in a panel's images."""
+    height_px: float = shown.locator(selector).first.evaluate(
         """node => Math.min(...[...node.querySelectorAll("img")].map(
             img => 6.5 * img.clientWidth / (img.naturalWidth * 72 / 96)))"""
     )
-    return found
+    return height_px
 
 
 def row(text: str) -> str:
-    """Gives what the table says was observed of master-1."""
-    found = re.search(r"master-1([●◐▷△◇✚■✖▼–] \S+?)(?=[●◐▷△◇✚■✖▼–])", text)
-    return found.group(1) if found else "● up"
+    """Return the observed state of master-1 from the table's text."""
+    match = re.search(r"master-1([●◐▷△◇✚■✖▼–] \S+?)(?=[●◐▷△◇✚■✖▼–])", text)
+    return match.group(1) if match else "● up"
 
 
 def secrets_in(notebook: Any) -> list[str]:
-    """Gives the names of the strongbox's secrets of which a piece stands anywhere in a notebook."""
+    """Return the names of stored secrets that appear in the notebook, even partially."""
     workspace = Workspace.of(Target.embedded(), "hybrid")
-    box = Strongbox(workspace.strongbox, workspace.strongbox_key)
+    store = Strongbox(workspace.strongbox, workspace.strongbox_key)
     text = json.dumps(notebook)
-    assert box.names() and "hybrid" in text
-    found = []
-    for name in sorted(set(box.names()) - {"ownership"}):  # resource ids are not secret
-        pieces = re.findall(r"[A-Za-z0-9+/=_]{20,}", box.need(name).reveal_bytes().decode(errors="replace"))
+    assert store.names() and "hybrid" in text
+    leaked = []
+    for name in sorted(set(store.names()) - {"ownership"}):  # resource ids are not secret
+        pieces = re.findall(r"[A-Za-z0-9+/=_]{20,}", store.need(name).reveal_bytes().decode(errors="replace"))
         if any(piece in text for piece in pieces):
-            found.append(name)
-    return found
+            leaked.append(name)
+    return leaked

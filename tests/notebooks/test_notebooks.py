@@ -1,4 +1,4 @@
-"""Every notebook, executed from top to bottom: what is kept is what comes out, and nothing that must not be kept is."""
+"""Tests that committed notebooks match their sources, reproduce their outputs and contain no local data."""
 
 from __future__ import annotations
 
@@ -30,27 +30,33 @@ def test_there_is_a_notebook_for_each_job_and_for_trust(script: ModuleType) -> N
 
 @pytest.mark.parametrize("name", NAMES)
 def test_a_notebook_is_what_its_source_says(script: ModuleType, name: str) -> None:
-    kept = script.committed(name)
-    assert kept is not None
-    assert script.source_differences(kept, script.from_source(name)) == []
+    committed = script.committed(name)
+    assert committed is not None
+    assert script.source_differences(committed, script.from_source(name)) == []
 
 
 @pytest.mark.parametrize("name", NAMES)
 def test_a_notebook_is_kept_with_its_outputs_and_nothing_that_changes(script: ModuleType, name: str) -> None:
-    kept = script.committed(name)
-    assert "widgets" not in kept.metadata
-    assert any(cell.outputs for cell in kept.cells if cell.cell_type == "code")
-    text = json.dumps(kept)
+    committed = script.committed(name)
+    assert "widgets" not in committed.metadata
+    assert any(cell.outputs for cell in committed.cells if cell.cell_type == "code")
+    text = json.dumps(committed)
     assert script.WIDGET_VIEW not in text
     assert not re.search(r"/(work|root|home|tmp|Users)/", text), "a path of somebody's machine"
     text = text.replace("2026-03-10T", "")  # quoted lines of the example logs
     assert not re.search(r"\b20\d\d-\d\d-\d\dT\d\d:", text), "a time of day"
-    assert not [o for c in kept.cells if c.cell_type == "code" for o in c.outputs if o.output_type == "error"]
+    assert not [
+        output
+        for c in committed.cells
+        if c.cell_type == "code"
+        for output in c.outputs
+        if output.output_type == "error"
+    ]
 
 
 @pytest.mark.parametrize("name", NAMES)
 def test_whoever_reads_a_notebook_before_running_it_sees_every_answer(script: ModuleType, name: str) -> None:
-    """A first user found the ranking, the outages and the panels of 03 empty."""
+    """Readers must see the results without running the notebook."""
     for cell in script.committed(name).cells:
         if cell.cell_type != "code" or not shows(cell.source):
             continue
@@ -59,7 +65,7 @@ def test_whoever_reads_a_notebook_before_running_it_sees_every_answer(script: Mo
 
 
 def shows(source: str) -> bool:
-    """Whether a cell's last line is something to look at: a table, a picture, a panel."""
+    """Return whether a cell's last line displays a value."""
     last = source.strip().splitlines()[-1]
     return not re.match(r"(import|from|assert|[\w, ]+ = |\w+ \w+ = )", last) and not last.startswith(
         (" ", ")", "]")
@@ -70,7 +76,9 @@ def shows(source: str) -> bool:
 def test_every_picture_says_in_words_what_it_shows(script: ModuleType, name: str) -> None:
     pictures = re.findall(r"<img [^>]*>", json.dumps(outputs_of(script.committed(name))).replace('\\"', '"'))
     assert all(re.search(r'alt="[^"]{10,}"', picture) for picture in pictures)
-    assert "image/png" not in [kind for o in outputs_of(script.committed(name)) for kind in o.get("data", {})]
+    assert "image/png" not in [
+        kind for output in outputs_of(script.committed(name)) for kind in output.get("data", {})
+    ]
     if name in (NAMES[0], NAMES[3]):
         assert len(pictures) >= 5
 
@@ -81,8 +89,10 @@ def outputs_of(notebook: Any) -> list[Any]:
 
 @pytest.mark.parametrize("name", NAMES)
 def test_prose_is_never_printed(script: ModuleType, name: str) -> None:
-    """What is printed is broken within words; a notebook says it in lists and tables."""
-    assert [o for o in outputs_of(script.committed(name)) if o["output_type"] == "stream"] == []
+    """Printed text wraps mid-word, so notebooks use lists and tables instead."""
+    assert [
+        output for output in outputs_of(script.committed(name)) if output["output_type"] == "stream"
+    ] == []
 
 
 @pytest.mark.parametrize("name", NAMES)
@@ -94,13 +104,15 @@ def test_headings_of_a_notebook_leave_out_no_level(script: ModuleType, name: str
 
 
 def test_what_varies_is_recorded_and_not_compared(script: ModuleType) -> None:
-    kept = script.committed(NAMES[3])
-    now = script.committed(NAMES[3])
-    varying = next(c for c in now.cells if c.cell_type == "code" and script.varies(c) and c.outputs)
+    committed = script.committed(NAMES[3])
+    current = script.committed(NAMES[3])
+    varying = next(c for c in current.cells if c.cell_type == "code" and script.varies(c) and c.outputs)
     varying.outputs = []
-    assert script.differences(kept, now) == []
-    again = script.with_record(now, kept)
-    assert [cell.get("outputs") for cell in again.cells] == [cell.get("outputs") for cell in kept.cells]
+    assert script.differences(committed, current) == []
+    restored = script.with_record(current, committed)
+    assert [cell.get("outputs") for cell in restored.cells] == [
+        cell.get("outputs") for cell in committed.cells
+    ]
 
 
 @pytest.mark.parametrize("name", NAMES)
@@ -110,22 +122,22 @@ def test_cells_are_short(script: ModuleType, name: str) -> None:
 
 
 def test_capacity_planning_comes_out_the_same(script: ModuleType, tmp_path: Path) -> None:
-    kept = script.committed(NAMES[0])
-    assert script.differences(kept, script.run(NAMES[0], tmp_path)) == []
+    committed = script.committed(NAMES[0])
+    assert script.differences(committed, script.run(NAMES[0], tmp_path)) == []
 
 
 @pytest.mark.nightly
 def test_model_validation_comes_out_the_same(script: ModuleType, tmp_path: Path) -> None:
-    """With a real etcd of its own; what it measures is told as checks, which hold on any machine."""
-    kept = script.committed(NAMES[3])
-    now = script.run(NAMES[3], tmp_path)
-    assert script.differences(kept, now) == []
-    assert outputs_of(now)[-1].data["text/html"].count(">True<") == 5
+    """The notebook runs a real etcd and reports pass/fail checks that do not depend on the host."""
+    committed = script.committed(NAMES[3])
+    current = script.run(NAMES[3], tmp_path)
+    assert script.differences(committed, current) == []
+    assert outputs_of(current)[-1].data["text/html"].count(">True<") == 5
 
 
 def test_the_post_mortem_of_the_example_logs_comes_out_the_same(script: ModuleType, tmp_path: Path) -> None:
-    kept = script.committed(NAMES[2])
-    assert script.differences(kept, script.run(NAMES[2], tmp_path)) == []
+    committed = script.committed(NAMES[2])
+    assert script.differences(committed, script.run(NAMES[2], tmp_path)) == []
 
 
 @pytest.mark.parametrize("name", NAMES)
@@ -140,10 +152,12 @@ def test_a_notebook_has_one_parameter_cell_one_import_and_no_machine_names(
 
 
 def test_another_output_is_told(script: ModuleType) -> None:
-    kept = script.committed(NAMES[0])
-    now = script.committed(NAMES[0])
+    committed = script.committed(NAMES[0])
+    current = script.committed(NAMES[0])
     table = next(
-        c for c in now.cells if c.cell_type == "code" and "cluster.availability()" in c.source and c.outputs
+        c
+        for c in current.cells
+        if c.cell_type == "code" and "cluster.availability()" in c.source and c.outputs
     )
     table.outputs[0].data["text/html"] = table.outputs[0].data["text/html"].replace("0.999", "0.998")
-    assert any("text/html came out another way" in text for text in script.differences(kept, now))
+    assert any("text/html came out another way" in text for text in script.differences(committed, current))

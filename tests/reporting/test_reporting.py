@@ -1,4 +1,4 @@
-"""The shared writers show every text of every block as text."""
+"""Tests that the HTML and Markdown writers escape every block's text."""
 
 import base64
 import hashlib

@@ -1,4 +1,4 @@
-"""No collection of the whole heap falls into an answer of a panel."""
+"""Tests that panel updates avoid full garbage collections."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from meshlab.views.panels.whatif import WhatIfPanel
 
 @pytest.fixture(autouse=True)
 def alone() -> Iterator[None]:
-    """A heap as a program has it: what the tests froze when they were collected is part of it here."""
+    """Undo the heap freeze from test collection, to match a normal program."""
     gc.unfreeze()
     yield
     Widget.close_all()
@@ -26,7 +26,7 @@ def alone() -> Iterator[None]:
 
 
 def walked() -> int:
-    """How many objects a full collection would walk now."""
+    """Return the number of objects that a full collection would visit."""
     return len(gc.get_objects())
 
 
@@ -34,8 +34,8 @@ def test_a_collection_meanwhile_walks_only_what_is_made_meanwhile() -> None:
     before = walked()
     assert before > 10_000
     with set_aside():
-        mine = [[k] for k in range(500)]
-        assert len(mine) <= walked() < 5_000
+        new_objects = [[k] for k in range(500)]
+        assert len(new_objects) <= walked() < 5_000
     assert walked() > 0.9 * before
 
 
@@ -43,10 +43,10 @@ def test_what_was_set_aside_is_still_collected_afterwards() -> None:
     class Ring:
         pass
 
-    one = Ring()
-    one.itself = one  # type: ignore[attr-defined]
+    cycle = Ring()
+    cycle.itself = cycle  # type: ignore[attr-defined]
     with set_aside():
-        del one
+        del cycle
         assert not any(isinstance(x, Ring) for x in gc.get_objects())
     gc.collect()
     assert not any(isinstance(x, Ring) for x in gc.get_objects())
@@ -69,24 +69,24 @@ def test_a_heap_that_the_program_has_frozen_stays_frozen() -> None:
 
 
 def test_a_slider_and_a_toggle_are_answered_with_the_heap_set_aside(monkeypatch: pytest.MonkeyPatch) -> None:
-    seen: dict[str, int] = {}
+    counts: dict[str, int] = {}
     answer_html = whatif_panel.answer_html
-    standing = failure_panel.standing_with_stopped
+    evaluate = failure_panel.standing_with_stopped
 
     def slider(*args: object, **named: object) -> str:
-        seen["slider"] = walked()
+        counts["slider"] = walked()
         return answer_html(*args, **named)  # type: ignore[arg-type]
 
     def toggle(*args: object) -> object:
-        seen["toggle"] = walked()
-        return standing(*args)  # type: ignore[arg-type]
+        counts["toggle"] = walked()
+        return evaluate(*args)  # type: ignore[arg-type]
 
     panel = WhatIfPanel(reference())
     failures = FailurePanel(reference())
     panel.widget()
     monkeypatch.setattr(whatif_panel, "answer_html", slider)
     monkeypatch.setattr(failure_panel, "standing_with_stopped", toggle)
-    whole = walked()
+    total = walked()
     panel._sliders[2].value = 100.0
     failures.set("master-1", True)
-    assert max(seen.values()) < whole / 4, (seen, whole)
+    assert max(counts.values()) < total / 4, (counts, total)

@@ -1,4 +1,4 @@
-"""Two threads at one panel: a browser's messages may arrive so, and no answer may stand beside another's question."""
+"""Tests that panels stay consistent when widget callbacks run concurrently."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from meshlab.views.panels.validation import ValidationPanel
 from meshlab.views.panels.whatif import WhatIfPanel
 
 PATIENCE_S = 60.0
-"""For what is waited for; nothing here counts on being quick."""
+"""Generous, because no test depends on speed."""
 
 
 @pytest.fixture(scope="module")
@@ -37,7 +37,7 @@ def alone() -> Iterator[None]:
 
 
 def at_once(*acts: Callable[[], object]) -> None:
-    """Does things in threads of their own, which all begin together, and raises what any of them raised."""
+    """Start the actions simultaneously in separate threads and re-raise the first error."""
     start = threading.Barrier(len(acts))
     raised = []
 
@@ -48,7 +48,7 @@ def at_once(*acts: Callable[[], object]) -> None:
         except Exception as error:
             raised.append(error)
 
-    threads = [threading.Thread(target=work, args=(act,)) for act in acts]
+    threads = [threading.Thread(target=work, args=(action,)) for action in acts]
     for thread in threads:
         thread.start()
     for thread in threads:
@@ -61,43 +61,43 @@ def at_once(*acts: Callable[[], object]) -> None:
 def test_the_numbers_of_a_scenario_never_stand_under_another_ones_name(
     cluster: Topology, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """What a first user saw: two scenarios chosen one after the other, whose callbacks ran in two threads."""
+    """Two quick selections run their callbacks in different threads."""
     files = [data_file(f"scenarios/{name}.yaml") for name in ("lose-two-masters", "lose-zone")]
-    alone = ScenarioPanel(cluster, files, "lose-zone", replicates=5).table()
+    expected = ScenarioPanel(cluster, files, "lose-zone", replicates=5).table()
     panel = ScenarioPanel(cluster, files, "lose-zone", replicates=2)
     panel.widget()
-    begun = threading.Event()
+    started = threading.Event()
     gate = threading.Event()
 
     def slow(*args: object, **named: object) -> object:
-        if not begun.is_set():
-            begun.set()
+        if not started.is_set():
+            started.set()
             assert gate.wait(PATIENCE_S)
         return simulate(*args, **named)  # type: ignore[arg-type]
 
     monkeypatch.setattr(scenario_panel, "simulate", slow)
-    which, many = panel._whole.children[1].children[:2]
+    scenario_picker, replicate_picker = panel._whole.children[1].children[:2]
 
     def first() -> None:
-        which.value = "lose-two-masters"
+        scenario_picker.value = "lose-two-masters"
 
     def second() -> None:
-        many.value = 5
-        which.value = "lose-zone"
+        replicate_picker.value = 5
+        scenario_picker.value = "lose-zone"
 
-    one = threading.Thread(target=first)
-    one.start()
-    assert begun.wait(PATIENCE_S)
-    two = threading.Thread(target=second)
-    two.start()
-    two.join(PATIENCE_S)
-    assert not two.is_alive(), "the second choice waits for the first one's answer"
+    first_thread = threading.Thread(target=first)
+    first_thread.start()
+    assert started.wait(PATIENCE_S)
+    second_thread = threading.Thread(target=second)
+    second_thread.start()
+    second_thread.join(PATIENCE_S)
+    assert not second_thread.is_alive(), "the second choice waits for the first one's answer"
     assert STALE in panel._table._dom_classes and "simulating lose-zone, 5 replicates" in panel._status.value
     gate.set()
-    one.join(PATIENCE_S)
+    first_thread.join(PATIENCE_S)
     assert panel.settle()
     assert panel.answer.question == panel.asked == Question("lose-zone", 5)
-    assert panel._table.value == alone
+    assert panel._table.value == expected
     assert "lose-zone simulated" in panel._status.value
     assert "typical run of lose-zone" in panel._lanes.value
 
@@ -105,19 +105,19 @@ def test_the_numbers_of_a_scenario_never_stand_under_another_ones_name(
 def test_an_overtaken_answer_is_never_shown() -> None:
     shown: list[int] = []
     gate = threading.Event()
-    begun = threading.Event()
+    started = threading.Event()
 
     def work(what: int) -> int:
-        begun.set()
+        started.set()
         assert gate.wait(PATIENCE_S)
         return what
 
-    later = Later(work, shown.append)
-    later.ask(1)
-    assert begun.wait(PATIENCE_S)
-    later.ask(2)
+    worker = Later(work, shown.append)
+    worker.ask(1)
+    assert started.wait(PATIENCE_S)
+    worker.ask(2)
     gate.set()
-    assert later.settle(PATIENCE_S)
+    assert worker.settle(PATIENCE_S)
     assert shown == [2]
 
 
@@ -125,13 +125,15 @@ def test_two_sliders_moved_at_once_are_both_in_the_answer(cluster: Topology) -> 
     panel = WhatIfPanel(cluster)
     panel.widget()
     growth, _, load, _, workers = panel._sliders
-    for turn in range(1, 6):
+    for iteration in range(1, 6):
         at_once(
-            lambda turn=turn: setattr(growth, "value", 1.0 + 0.1 * turn),
-            lambda turn=turn: setattr(load, "value", 20.0 * turn),
-            lambda turn=turn: setattr(workers, "value", turn % 3),
+            lambda iteration=iteration: setattr(growth, "value", 1.0 + 0.1 * iteration),
+            lambda iteration=iteration: setattr(load, "value", 20.0 * iteration),
+            lambda iteration=iteration: setattr(workers, "value", iteration % 3),
         )
-        assert panel.change == Change(pytest.approx(1.0 + 0.1 * turn), 20.0 * turn, 1.0, turn % 3)
+        assert panel.change == Change(
+            pytest.approx(1.0 + 0.1 * iteration), 20.0 * iteration, 1.0, iteration % 3
+        )
         assert panel.answer == panel.quick(panel.change, panel.horizon)
 
 

@@ -1,4 +1,4 @@
-"""An incident's lines inside a notebook."""
+"""Tests for the notebook log viewer."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ class _Tags(HTMLParser):
 
 def test_a_strangers_line_leaves_neither_its_frame_nor_its_text(tmp_path: Path) -> None:
     log = tmp_path / "etcd-master-1.log"
-    said = {
+    record = {
         "level": "warn",
         "ts": "2026-03-01T10:00:00.000Z",
         "caller": "etcdserver/util.go:1",
         "msg": HOSTILE,
     }
-    log.write_text(json.dumps(said) + "\n")
+    log.write_text(json.dumps(record) + "\n")
     gather([log], tmp_path / "incident")
     panel = LinesPanel(tmp_path / "incident")
 

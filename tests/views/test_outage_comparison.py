@@ -30,14 +30,14 @@ def test_figure_and_table_show_what_the_verdict_compares(state, seconds, apparen
     lane.at(10.0 + seconds, State.UP)
     observed = Timeline("observed", 60.0, tuple(lane.until(60.0)))
     prediction = Prediction(0, 60.0, 1, (), {API: ServiceOutlook(1.3, 0.96, 1.3, 1.76, 0.98)})
-    found = outages(prediction, observed, {API: apparent})
-    assert found[0].inside is inside
+    results = outages(prediction, observed, {API: apparent})
+    assert results[0].inside is inside
 
-    bars, marker = plot_comparison(found).axes[0].containers
+    bars, marker = plot_comparison(results).axes[0].containers
     low, high = bars[0].get_bbox().intervalx
     (drawn,) = marker[0].get_xdata()
     assert drawn == pytest.approx(seconds)
     assert (low <= drawn <= high) == inside
 
-    table = demo._table(Replay(Scenario("test", 60.0), prediction, observed, found))
+    table = demo._table(Replay(Scenario("test", 60.0), prediction, observed, results))
     assert f"({low:.2f} to {high:.2f})" in table and f"{drawn:.2f} (" in table

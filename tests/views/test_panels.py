@@ -1,4 +1,4 @@
-"""Panels without a browser: what they show, what they do, and what they refuse."""
+"""Tests for notebook panels that run without a browser."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def target(tmp_path: Path) -> Target:
 
 @pytest.fixture(autouse=True)
 def alone(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """Nobody approved anything from outside; widgets do not outlive their test."""
+    """Clear any pre-approval, and close all widgets after the test."""
     monkeypatch.delenv("MESHLAB_APPROVE", raising=False)
     yield
     Widget.close_all()
@@ -81,7 +81,7 @@ def panel_of(plan: Plan, cluster: Topology, target: Target) -> BringUpPanel:
 
 
 def done(panel: BringUpPanel, monkeypatch: pytest.MonkeyPatch) -> BringUpPanel:
-    """Approves from outside and waits for the end."""
+    """Pre-approve the plan and wait for the run to finish."""
     monkeypatch.setenv("MESHLAB_APPROVE", "embedded")
     panel.result(PATIENCE_S)
     return panel
@@ -148,7 +148,7 @@ def test_the_approval_shows_target_account_and_mode(
     plan = plan_of(step(world.path, "vpc", "named"), name="<i>", mode="omni", actions={"vpc": Action.CREATE})
     monkeypatch.setattr(BringUpPanel, "_draw", lambda *_: "")
 
-    def shown(where: Target) -> str:
+    def get_destination_html(where: Target) -> str:
         panel = panel_of(plan, cluster, where)
         panel.widget()
         assert panel.settle()
@@ -158,10 +158,10 @@ def test_the_approval_shows_target_account_and_mode(
         raise AwsError(ErrorKind.DENIED, "ExpiredToken", "the token has expired")
 
     monkeypatch.setattr(AwsSession, "identity", lambda _: Identity("210987654321", "arn", False))
-    real = shown(replace(target, name="prod", real=True))
+    real = get_destination_html(replace(target, name="prod", real=True))
     assert all(text in real for text in ("meshlab-target real", "prod", "210987654321", "omni", "&lt;i&gt;"))
     monkeypatch.setattr(AwsSession, "identity", denied)
-    emulated = shown(target)
+    emulated = get_destination_html(target)
     assert "unknown" in emulated and "ExpiredToken" in emulated and "real" not in emulated
 
 
@@ -210,9 +210,9 @@ def test_running_the_cell_again_attaches_and_changes_nothing(
     plan = small_plan(world.path)
     done(panel_of(plan, cluster, target), monkeypatch)
     before = world.log()
-    again = panel_of(plan, cluster, target)
-    assert again.outcome is Outcome.DONE
-    assert again.result().plan == plan
+    reopened = panel_of(plan, cluster, target)
+    assert reopened.outcome is Outcome.DONE
+    assert reopened.result().plan == plan
     assert world.log() == before
 
 
@@ -221,11 +221,11 @@ def test_after_a_run_the_panel_shows_it_or_says_what_is_left_to_do(
 ) -> None:
     plan = small_plan(world.path)
     done(panel_of(plan, cluster, target), monkeypatch)
-    nothing = plan_of(*plan.steps, serial=1, actions={s.id: "unchanged" for s in plan})
-    again = panel_of(nothing, cluster, target)
-    assert (again.plan, again.outcome) == (plan, Outcome.DONE)
+    empty_plan = plan_of(*plan.steps, serial=1, actions={s.id: "unchanged" for s in plan})
+    reopened = panel_of(empty_plan, cluster, target)
+    assert (reopened.plan, reopened.outcome) == (plan, Outcome.DONE)
     monkeypatch.delenv("MESHLAB_APPROVE")
-    unseen = plan_of(*plan.steps, serial=1, actions={**nothing.actions, "gateway": Action.UNREACHABLE})
+    unseen = plan_of(*plan.steps, serial=1, actions={**empty_plan.actions, "gateway": Action.UNREACHABLE})
     with pytest.raises(NotYet, match=f"but “{plan['gateway'].title}” could not be verified. Run all"):
         panel_of(unseen, cluster, target).result()
 
@@ -241,16 +241,16 @@ def test_an_interrupted_run_is_not_gone_on_with_until_somebody_says_so(
     first.run.wait()
     before = world.log()
 
-    again = panel_of(plan, cluster, target)
-    again.widget()
-    assert "Interrupted" in again.status()
+    reopened = panel_of(plan, cluster, target)
+    reopened.widget()
+    assert "Interrupted" in reopened.status()
     with pytest.raises(NotYet, match="interrupted"):
-        again.result()
+        reopened.result()
     assert world.log() == before
-    assert not again._run_all.disabled
+    assert not reopened._run_all.disabled
 
-    again._run_all.click()
-    done(again, monkeypatch)
+    reopened._run_all.click()
+    done(reopened, monkeypatch)
     assert world.created("gateway") == 1
 
 
@@ -264,11 +264,11 @@ def test_hold_is_in_the_journal_and_outlives_the_panel(
     (world.path / "gate").touch()
     other = panel_of(plan, cluster, target)
 
-    def held() -> bool:
+    def is_paused() -> bool:
         other._await(0)
         return other.outcome is Outcome.HELD
 
-    until(held, "the hold to be heard of")
+    until(is_paused, "the hold to be heard of")
     assert world.created("two") == 0
     other.resume()
     done(other, monkeypatch)
@@ -296,12 +296,12 @@ def test_the_topology_lights_up_as_its_parts_come(cluster: Topology, target: Tar
     plan = plan_bringup(cluster, target, looked=False)
 
     def after(last: str) -> dict[str, State]:
-        over = {last, *plan.ancestors(last)}
-        return lit(plan, cluster, {step.id: "done" if step.id in over else "waiting" for step in plan})
+        completed = {last, *plan.ancestors(last)}
+        return lit(plan, cluster, {step.id: "done" if step.id in completed else "waiting" for step in plan})
 
     assert not any(after("aws/vpc")[name].serving for name in ("master-1", "worker-1", "etcd", "vault"))
-    founded = after("talos/etcd-voters")
-    assert founded["master-1"] is founded["etcd"] is State.UP and not founded["vault"].serving
+    bootstrapped = after("talos/etcd-voters")
+    assert bootstrapped["master-1"] is bootstrapped["etcd"] is State.UP and not bootstrapped["vault"].serving
     assert in_words(after("verify/claims")).endswith("everything is up")
     panel = panel_of(plan, cluster, target)
     panel.widget()
@@ -323,7 +323,7 @@ def test_the_hold_command_is_there_while_a_run_is_and_short(
 
 
 def test_every_panel_that_dies_says_what_helps(world: World, cluster: Topology, target: Target) -> None:
-    """The cell alone knows no name of the cells above it; a page that lost its way is mended by a reload."""
+    """A lost connection needs a reload; a restarted kernel needs the cells above to be rerun."""
     for panel in (FailurePanel(cluster), panel_of(small_plan(world.path), cluster, target)):
         assert "Reload the page" in panel.advice() and "Run All Above" in panel.advice()
 
@@ -355,9 +355,9 @@ def test_choosing_a_step_in_the_list_previews_it(world: World, cluster: Topology
     plan = small_plan(world.path)
     panel = panel_of(plan, cluster, target)
     panel.widget()
-    for one in plan:
-        panel._steps.chosen = one.id
-        assert one.id in panel._preview.value
+    for plan_step in plan:
+        panel._steps.chosen = plan_step.id
+        assert plan_step.id in panel._preview.value
 
 
 def test_a_machine_is_previewed_with_type_image_disk_and_address(cluster: Topology, world: World) -> None:
@@ -377,10 +377,10 @@ def test_a_machine_is_previewed_with_type_image_disk_and_address(cluster: Topolo
         settings={"machine": "master-1", "address": "10.20.1.11"},
     )
     plan = plan_of(account, template, launch)
-    told = preview_html(plan, launch, Consequences(plan, cluster), cluster)
-    for wanted in ("type: m6i.xlarge", "Talos version: 1.11.0", "disk, GiB: 50", "address: 10.20.1.11"):
-        assert wanted in told
-    assert told.index("Cost") < told.index("Components affected")
+    markup = preview_html(plan, launch, Consequences(plan, cluster), cluster)
+    for expected in ("type: m6i.xlarge", "Talos version: 1.11.0", "disk, GiB: 50", "address: 10.20.1.11"):
+        assert expected in markup
+    assert markup.index("Cost") < markup.index("Components affected")
 
 
 def test_cells_below_wait_for_the_panel(world: World, cluster: Topology, target: Target) -> None:
@@ -463,11 +463,13 @@ def test_masters_that_are_away_one_after_the_other_take_no_quorum_in_a_preview(
     world: World, cluster: Topology
 ) -> None:
     effects = tuple(Effect(machine.name, during=State.BOOTING) for machine in cluster.control_plane)
-    asked = step(world.path, "asked", "named", effects=effects, until="followed", caution="mind the gap")
-    plan = plan_of(asked, step(world.path, "followed", "named", "asked"), purpose="maintenance")
+    request_step = step(
+        world.path, "asked", "named", effects=effects, until="followed", caution="mind the gap"
+    )
+    plan = plan_of(request_step, step(world.path, "followed", "named", "asked"), purpose="maintenance")
     consequences = Consequences(plan, cluster)
-    assert State.NO_QUORUM not in {new for _, _, new in consequences.meanwhile(asked)}
-    assert "mind the gap" in preview_html(plan, asked, consequences, cluster)
+    assert State.NO_QUORUM not in {new for _, _, new in consequences.meanwhile(request_step)}
+    assert "mind the gap" in preview_html(plan, request_step, consequences, cluster)
 
 
 def test_a_preview_escapes_what_a_step_says(world: World, cluster: Topology) -> None:
@@ -493,8 +495,8 @@ def test_the_slider_shows_the_states_of_that_moment(cluster: Topology) -> None:
     lane = Lane("etcd")
     lane.at(10.0, State.NO_LEADER, "master-1 is silent")
     lane.at(12.0, State.DEGRADED, "master-2 leads")
-    seen = Timeline("observed", 60.0, (*lane.until(60.0), Interval("master-1", State.UP, 0, 60)))
-    panel = IncidentPanel(cluster, seen)
+    observed = Timeline("observed", 60.0, (*lane.until(60.0), Interval("master-1", State.UP, 0, 60)))
+    panel = IncidentPanel(cluster, observed)
     panel.widget()
     assert "● up" in panel._table.value
     panel._slider.value = 11.0
@@ -506,8 +508,8 @@ def test_the_slider_shows_the_states_of_that_moment(cluster: Topology) -> None:
 
 def test_long_lines_of_a_moment_do_not_bury_its_states(cluster: Topology) -> None:
     lines = tuple(Event(10.0, "master-1", "apply request took too long, " + "key " * 40) for _ in range(5))
-    seen = Timeline("observed", 60.0, (Interval("master-1", State.UP, 0, 60),), lines)
-    (caption,) = re.findall("<caption[^>]*>(.*)</caption>", IncidentPanel(cluster, seen).table(10.0))
+    observed = Timeline("observed", 60.0, (Interval("master-1", State.UP, 0, 60),), lines)
+    (caption,) = re.findall("<caption[^>]*>(.*)</caption>", IncidentPanel(cluster, observed).table(10.0))
     assert caption.startswith("At 10 s: apply request took too long") and caption.endswith("…; 3 more")
     assert len(caption) < 150
 
@@ -520,20 +522,20 @@ def test_the_map_follows_the_slider_and_is_marked_until_it_has(
     panel = IncidentPanel(cluster, Timeline("observed", 60.0, tuple(lane.until(60.0))))
     panel.widget()
     assert panel.settle()
-    begun = threading.Event()
+    started = threading.Event()
     gate = threading.Event()
     drawn = []
     draw = panel._draw
 
     def slow(time: float) -> str:
         drawn.append(time)
-        begun.set()
+        started.set()
         assert gate.wait(60)
         return draw(time)
 
     panel._pictures._draw = slow
     panel._slider.value = 5.0
-    assert begun.wait(60)
+    assert started.wait(60)
     for time in (8.0, 11.0, 12.5):
         panel._slider.value = time
         assert f"At {time:g} s" in panel._table.value
@@ -542,8 +544,8 @@ def test_the_map_follows_the_slider_and_is_marked_until_it_has(
     assert panel.settle()
     assert drawn == [5.0, 12.5]
     assert STALE not in panel._image._dom_classes and 'alt="At 12.5 s' in panel._image.value
-    where = [re.search(r"left:([\d.]+)%", line) for line in (panel._now.value, panel._drawn.line(12.0))]
-    assert all(where) and float(where[0].group(1)) > float(where[1].group(1))
+    positions = [re.search(r"left:([\d.]+)%", line) for line in (panel._now.value, panel._drawn.line(12.0))]
+    assert all(positions) and float(positions[0].group(1)) > float(positions[1].group(1))
 
 
 def test_a_chosen_scenario_is_simulated_and_the_same_choice_gives_the_same_table(cluster: Topology) -> None:
@@ -572,7 +574,7 @@ def test_without_a_recorded_incident_the_cells_below_say_what_to_press(
 
 
 def recorded(folder: Path) -> bytes:
-    """Puts a small incident into a folder and gives what stands in its file."""
+    """Save a small incident and return the contents of its metadata file."""
     lane = Lane("etcd")
     lane.at(10.0, State.NO_LEADER, "master-1 is silent")
     lane.at(12.0, State.UP, "master-2 leads")
@@ -608,17 +610,17 @@ def test_what_heal_did_is_said(
     cluster: Topology, target: Target, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     panel = BreakPanel(cluster, target, tmp_path / "incident")
-    asked: list[dict[str, object]] = []
+    requests: list[dict[str, object]] = []
 
     def fault(body: dict[str, object]) -> str:
-        asked.append(body)
+        requests.append(body)
         return "healed: master-1 lost power"
 
     monkeypatch.setattr(panel, "_fault", fault)
     panel.widget()
     heal = panel._whole.children[1].children[2]
     heal.click()
-    assert asked == [{"fault": "heal"}]
+    assert requests == [{"fault": "heal"}]
     assert "● healed: master-1 lost power" in panel._status.value
     assert "sealed" in panel._status.value and "meshlab drift" in panel._status.value
 
@@ -628,10 +630,10 @@ def test_more_can_be_broken_than_a_machine(
 ) -> None:
     panel = BreakPanel(cluster, target, tmp_path / "incident", calm=1.0)
     panel.widget()
-    panel._choice.value = next(blow for blow in panel.blows if blow.words == "cut us-east-1 - dc-1")
+    panel._choice.value = next(option for option in panel.blows if option.words == "cut us-east-1 - dc-1")
     assert panel._button.description == "Record and cut us-east-1 - dc-1"
-    dealt: list[dict[str, object]] = []
-    monkeypatch.setattr(panel, "_fault", lambda body: dealt.append(body) or "cut")
+    injected: list[dict[str, object]] = []
+    monkeypatch.setattr(panel, "_fault", lambda body: injected.append(body) or "cut")
 
     def watch(topology: Topology, target: Target, folder: Path, *, progress: Any, **_: object) -> None:
         for now in (0.5, 1.5, 2.5):
@@ -642,15 +644,15 @@ def test_more_can_be_broken_than_a_machine(
     panel.start()
     if panel._worker is not None:
         panel._worker.join(60)
-    assert dealt == [{"fault": "partition", "a": "us-east-1", "b": "dc-1"}]
+    assert injected == [{"fault": "partition", "a": "us-east-1", "b": "dc-1"}]
 
 
 def test_nothing_is_broken_before_the_watch_was_calm(
     cluster: Topology, target: Target, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     panel = BreakPanel(cluster, target, tmp_path / "incident")
-    dealt = []
-    monkeypatch.setattr(panel, "_fault", lambda body: dealt.append(panel._now))
+    injected = []
+    monkeypatch.setattr(panel, "_fault", lambda body: injected.append(panel._now))
 
     def watch(*_: object, calm_s: float, progress: Any, **__: object) -> None:
         assert calm_s == panel.calm
@@ -659,7 +661,7 @@ def test_nothing_is_broken_before_the_watch_was_calm(
 
     monkeypatch.setattr("meshlab.incident.watch.watch", watch)
     panel._watch(tmp_path, panel.blow)
-    assert dealt == [panel.calm]
+    assert injected == [panel.calm]
 
 
 def test_a_saved_notebook_tells_the_story_without_a_kernel(
@@ -668,11 +670,11 @@ def test_a_saved_notebook_tells_the_story_without_a_kernel(
     run = done(panel_of(small_plan(world.path), cluster, target), monkeypatch)
     assert run._repr_mimebundle_()["text/html"].count("● done") == 4
     recorded(tmp_path / "incident")
-    seen = Timeline.from_dict(json.loads((tmp_path / "incident" / "timeline.json").read_text()))
+    observed = Timeline.from_dict(json.loads((tmp_path / "incident" / "timeline.json").read_text()))
     broken = BreakPanel(cluster, target, tmp_path / "incident")._repr_mimebundle_()["text/html"]
     assert 'alt="Timeline of observed states" src="data:image/png;base64,' in broken
-    told = IncidentPanel(cluster, seen)._repr_mimebundle_()["text/html"]
-    assert "<img" in told and "◇ no-leader" in told and "master-1 is silent" in told
+    markup = IncidentPanel(cluster, observed)._repr_mimebundle_()["text/html"]
+    assert "<img" in markup and "◇ no-leader" in markup and "master-1 is silent" in markup
 
 
 def test_a_gate_stops_a_notebook_with_one_line() -> None:

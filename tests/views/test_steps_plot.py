@@ -1,4 +1,4 @@
-"""A plan as a graph: what waits for what, and what decides when it ends."""
+"""Tests for the plot of a plan's dependencies and critical path."""
 
 from __future__ import annotations
 
@@ -19,25 +19,25 @@ from meshlab.views.state_badges import png
 
 def test_the_chain_that_decides_the_end_is_the_longest_path_that_networkx_finds() -> None:
     plan = plan_bringup(reference(), Target.live(), "direct", looked=False)
-    takes = {one.id: one.duration.quantile(0.5) for one in plan}
+    durations = {item.id: item.duration.quantile(0.5) for item in plan}
     graph = nx.DiGraph(
-        (need, one.id, {"weight": takes[one.id]}) for one in plan for need in ("start", *one.needs)
+        (need, item.id, {"weight": durations[item.id]}) for item in plan for need in ("start", *item.needs)
     )
     chain = critical_path(plan)
     assert nx.is_path(graph, chain)
-    assert sum(takes[name] for name in chain) == pytest.approx(nx.dag_longest_path_length(graph))
+    assert sum(durations[name] for name in chain) == pytest.approx(nx.dag_longest_path_length(graph))
 
 
 def test_what_is_there_is_left_out_and_what_waited_through_it_still_waits(tmp_path: Path) -> None:
-    first, there, last = (
-        step(tmp_path, *one) for one in (("a", "once"), ("b", "tagged", "a"), ("$c^$", "tagged", "b"))
+    first, unchanged, last = (
+        step(tmp_path, *item) for item in (("a", "once"), ("b", "tagged", "a"), ("$c^$", "tagged", "b"))
     )
     actions = {"a": Action.CREATE, "b": Action.UNCHANGED, "$c^$": Action.CHANGE}
 
-    figure = plot_steps(replace(plan_of(first, there, last), actions=actions))
+    figure = plot_steps(replace(plan_of(first, unchanged, last), actions=actions))
 
     (axes,) = figure.axes
-    assert [one.get_text() for one in axes.texts] == ["Make a · about 1.0 s", "Make $c^$ · about 1.0 s"]
+    assert [item.get_text() for item in axes.texts] == ["Make a · about 1.0 s", "Make $c^$ · about 1.0 s"]
     assert [[0, 0], [0, 1], [1, 1]] in [line.get_xydata().tolist() for line in axes.lines]
     assert figure.get_suptitle().endswith("about 2.0 s") and png(figure, 50)
 

@@ -1,4 +1,4 @@
-"""Tables and lines on a terminal: whole numbers, whole frames, and nothing of the data obeyed."""
+"""Tests for terminal table layout, wrapping, colouring and sanitisation."""
 
 from __future__ import annotations
 
@@ -41,8 +41,8 @@ def test_numbers_end_below_each_other_and_words_begin_so(columns):
     columns(140)
     _, rule, *rows = text_table("", COLUMNS, ROWS).splitlines()
     assert set(rule) == {"─"}
-    ends = {row.index("%") for row in rows}
-    assert len(ends) == 1
+    unit_columns = {row.index("%") for row in rows}
+    assert len(unit_columns) == 1
     assert (
         len({row.index(word) for row, word in zip(rows, ("us-east", "master-1", "dc-1"), strict=True)}) == 1
     )
@@ -65,8 +65,8 @@ def test_a_word_that_must_be_broken_is_broken_after_a_mark(columns):
 
 def test_below_the_room_for_columns_each_row_is_a_block(columns):
     columns(40)
-    told_ = text_table("", COLUMNS, ROWS).splitlines()
-    assert told_[:2] == ["etcd", "  available: 99.9987 %"]
+    lines = text_table("", COLUMNS, ROWS).splitlines()
+    assert lines[:2] == ["etcd", "  available: 99.9987 %"]
 
 
 def test_columns_are_kept_to_when_the_table_goes_to_a_file(columns, monkeypatch):

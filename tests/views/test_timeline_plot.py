@@ -1,4 +1,4 @@
-"""The swim lanes: what a reader must be able to see, checked on the drawn artists."""
+"""Tests for timeline and outage plots, checked through their matplotlib artists."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def history(origin="predicted", horizon=60.0) -> Timeline:
 
 
 def words(figure) -> list[str]:
-    return [t.get_text() for t in figure.axes[0].texts]
+    return [label.get_text() for label in figure.axes[0].texts]
 
 
 def test_each_state_has_its_own_letter():
@@ -54,12 +54,12 @@ def test_every_history_has_a_row_in_every_lane():
 
 def test_a_stretch_says_its_letter_its_length_and_its_cause():
     texts = words(plot_timeline(history()))
-    assert any(t.startswith("L 15 s · master-1 lost") for t in texts)
-    assert any(t.startswith("D 50 s") for t in texts)
+    assert any(label.startswith("L 15 s · master-1 lost") for label in texts)
+    assert any(label.startswith("D 50 s") for label in texts)
 
 
 def test_a_fault_is_named_above_the_lanes():
-    assert any("master-1 fails" in t for t in words(plot_timeline(history())))
+    assert any("master-1 fails" in label for label in words(plot_timeline(history())))
 
 
 def test_an_outage_of_a_second_in_a_day_is_still_drawn_wide_enough_to_see():
@@ -114,7 +114,7 @@ def test_nothing_to_draw_is_said():
 def test_outages_show_the_interval_and_what_was_observed_for_services_of_either():
     figure = plot_outages({"etcd": Estimate(0.9, 1.4, 2.1)}, {"etcd": 1.5, "tron": 0.0})
     ax = figure.axes[0]
-    assert [t.get_text() for t in ax.get_yticklabels()] == ["etcd", "tron"]
+    assert [label.get_text() for label in ax.get_yticklabels()] == ["etcd", "tron"]
     bar = ax.patches[0]
     assert bar.get_x() == pytest.approx(0.9)
     assert bar.get_width() == pytest.approx(1.2)
@@ -129,7 +129,7 @@ def long_ago(*changes: tuple[float, State], horizon: float = 1800.0) -> Timeline
 
 
 def test_a_zoomed_picture_shows_the_seconds_that_matter_and_says_what_it_leaves_out():
-    """1.3 s in half an hour could not be seen."""
+    """Without zoom, a 1.3 s outage in 30 minutes is too small to see."""
     timeline = long_ago(
         (300.0, State.NO_LEADER), (301.3, State.UP), (400.0, State.DEGRADED), (412.0, State.UP)
     )
@@ -156,8 +156,8 @@ def test_what_was_not_made_yet_does_not_look_like_a_failure():
     master.at(40.0, State.UP)
     figure = plot_timeline(Timeline("executed", 60.0, tuple(master.until(60.0))))
     (axes,) = figure.axes
-    told = [text.get_text() for text in axes.get_legend().get_texts()]
-    assert NOT_THERE_YET in told and not any(text.startswith("down") for text in told)
+    labels = [text.get_text() for text in axes.get_legend().get_texts()]
+    assert NOT_THERE_YET in labels and not any(text.startswith("down") for text in labels)
     assert NOT_THERE_YET in words(figure)
     maroon = to_rgba(STATES[State.DOWN].colour)
     assert maroon not in [patch.get_facecolor() for patch in axes.patches]
@@ -169,7 +169,7 @@ def test_the_names_of_faults_do_not_run_into_each_other():
     timeline = Timeline("predicted", 3600.0, tuple(Lane("etcd").until(3600.0)), faults)
     figure = plot_timeline(timeline)
     figure.canvas.draw()
-    boxes = [t.get_window_extent() for t in figure.axes[0].texts if "▼" in t.get_text()]
+    boxes = [label.get_window_extent() for label in figure.axes[0].texts if "▼" in label.get_text()]
     assert boxes and not any(a.overlaps(b) for k, a in enumerate(boxes) for b in boxes[:k])
 
 

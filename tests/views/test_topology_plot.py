@@ -1,4 +1,4 @@
-"""The picture of a topology: nothing overlaps, nothing is outside, every state is told in words, and it is quick."""
+"""Tests for the layout, labels and greyscale legibility of the topology diagram."""
 
 from __future__ import annotations
 
@@ -131,13 +131,13 @@ def drawn(case: str) -> Figure:
 
 @pytest.mark.parametrize("case", CASES)
 def test_no_two_texts_overlap(case: str) -> None:
-    found = list(texts(drawn(case)))
+    text_boxes = list(texts(drawn(case)))
 
     clashes = [
         (a, b)
-        for (a, one), (b, other) in combinations(found, 2)
-        if min(one.x1, other.x1) - max(one.x0, other.x0) > 0.5
-        and min(one.y1, other.y1) - max(one.y0, other.y0) > 1.5
+        for (a, box), (b, other) in combinations(text_boxes, 2)
+        if min(box.x1, other.x1) - max(box.x0, other.x0) > 0.5
+        and min(box.y1, other.y1) - max(box.y0, other.y0) > 1.5
     ]
     assert clashes == []
 
@@ -167,11 +167,11 @@ def test_every_service_is_told_inside_the_frame_at_any_resolution(dpi: int) -> N
 
 
 def test_every_machine_is_named_with_what_runs_on_it() -> None:
-    words = [text for text, _ in texts(drawn("reference"))]
+    labels = [text for text, _ in texts(drawn("reference"))]
 
-    assert {m.name for m in CLUSTER.machines} <= set(words)
-    assert words.count("etcd") == words.count("Vault") == words.count("API") == 3
-    assert {"Solana", "Ethereum", "Tron", "us-east-1a", "Omni", "Discovery service"} <= set(words)
+    assert {m.name for m in CLUSTER.machines} <= set(labels)
+    assert labels.count("etcd") == labels.count("Vault") == labels.count("API") == 3
+    assert {"Solana", "Ethereum", "Tron", "us-east-1a", "Omni", "Discovery service"} <= set(labels)
 
 
 def test_the_compact_diagram_fits_a_panel_and_names_every_machine_and_service() -> None:
@@ -182,24 +182,24 @@ def test_the_compact_diagram_fits_a_panel_and_names_every_machine_and_service() 
 
 
 def test_link_and_quorums_are_told_in_numbers() -> None:
-    words = {text for text, _ in texts(drawn("reference"))}
+    labels = {text for text, _ in texts(drawn("reference"))}
 
-    assert {"4 ms one way", "0.05% loss", "3 × 3 = 9 tunnels"} <= words
-    assert {"etcd: quorum 2 of 3", "vault: quorum 2 of 3"} <= words
+    assert {"4 ms one way", "0.05% loss", "3 × 3 = 9 tunnels"} <= labels
+    assert {"etcd: quorum 2 of 3", "vault: quorum 2 of 3"} <= labels
 
 
 def test_with_states_the_quorum_says_what_is_left_of_it() -> None:
-    words = {text for text, _ in texts(drawn("states"))}
+    labels = {text for text, _ in texts(drawn("states"))}
 
-    assert "etcd: 0 of 3, needs 2" in words
+    assert "etcd: 0 of 3, needs 2" in labels
 
 
 def test_each_state_is_told_by_its_word_and_a_hatch() -> None:
     figure = drawn("states")
-    words = " ".join(text for text, _ in texts(figure))
+    labels = " ".join(text for text, _ in texts(figure))
 
     for state in set(ALL_STATES.values()) - {State.UP}:
-        assert str(state) in words
+        assert str(state) in labels
     hatches = {part.get_hatch() for part in drawn_parts(figure) if isinstance(part, FancyBboxPatch)}
     assert {
         style.STATES[s].hatch for s in (State.DOWN, State.UNREACHABLE, State.BOOTING, State.DEGRADED)
@@ -215,12 +215,12 @@ def test_states_differ_in_grey() -> None:
         red, green, blue = (int(colour[i : i + 2], 16) for i in (1, 3, 5))
         return 0.2126 * red + 0.7152 * green + 0.0722 * blue
 
-    looks = style.STATES.values()
+    styles = style.STATES.values()
     assert set(style.STATES) == set(State)
-    assert len({look.hatch for look in looks}) == len(looks)
+    assert len({state_style.hatch for state_style in styles}) == len(styles)
     assert grey(style.STATES[State.UP].colour) - grey(style.STATES[State.DOWN].colour) > 120
-    for look in looks:
-        assert abs(grey(look.colour) - grey(look.text)) > 90
+    for state_style in styles:
+        assert abs(grey(state_style.colour) - grey(state_style.text)) > 90
 
 
 def test_it_draws_on_axes_that_are_given() -> None:

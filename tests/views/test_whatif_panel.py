@@ -1,4 +1,4 @@
-"""The what-if panel and the plan's pictures without a browser."""
+"""Tests for the what-if panel, background rendering and capacity plan export."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def alone() -> Iterator[None]:
 def test_a_moved_slider_changes_every_answer_that_it_touches(cluster: Topology) -> None:
     panel = WhatIfPanel(cluster)
     panel.widget()
-    growth, months, load, ways, workers = panel._sliders
+    growth, months, load, delay, workers = panel._sliders
     first = panel._shown.value
     growth.value = 2.0
     halved = years(panel.base.first.days_left.mid / 2)
@@ -57,7 +57,7 @@ def test_a_moved_slider_changes_every_answer_that_it_touches(cluster: Topology) 
     assert "within 120 months" in panel._shown.value
     load.value = 600.0
     assert "chain-rpc saturates (chain node)" in panel._shown.value
-    ways.value = 80.0
+    delay.value = 80.0
     assert panel.change.distance == pytest.approx(20.0)
     workers.value = 1
     assert f"+{money(panel.answer.total.monthly.mid - panel.base.total.monthly.mid)}" in panel._shown.value
@@ -68,21 +68,20 @@ def test_a_moved_slider_changes_every_answer_that_it_touches(cluster: Topology) 
 
 def test_the_sign_is_that_of_the_first_words(cluster: Topology) -> None:
     panel = WhatIfPanel(cluster)
-    for turned, sign, first in (
+    for settings, symbol, first in (
         ({"months": 12}, "▲", "Monthly cost: at least"),
         ({}, "▲", "worker-1's memory runs out first"),
         ({"growth": 4.0}, "✖", "worker-1's memory runs out first"),
         ({"load": 600.0}, "✖", "Overloaded: chain-rpc saturates"),
     ):
         panel.reset()
-        panel.turn(**turned)
-        assert (mark(panel.answer), words(panel.answer)[: len(first)]) == (sign, first)
-        assert f"{sign} {words(panel.answer)[:12]}" in panel.html().replace("&#x27;", "'")
+        panel.turn(**settings)
+        assert (mark(panel.answer), words(panel.answer)[: len(first)]) == (symbol, first)
+        assert f"{symbol} {words(panel.answer)[:12]}" in panel.html().replace("&#x27;", "'")
 
 
 def test_the_panel_as_it_is_has_the_plans_numbers(cluster: Topology) -> None:
-    """What a row of the plan says, the panel says beside its sliders: api-read stood at 7.48 ms, the plan at 4.66."""
-    shown = {one.request: one.p50.value for one in WhatIfPanel(cluster).base.requests}
+    shown = {result.request: result.p50.value for result in WhatIfPanel(cluster).base.requests}
     assert shown["api-read"] == latency(cluster, "api-read").p50.value
 
 
@@ -104,12 +103,12 @@ def test_a_toggle_does_not_wait_for_its_picture(cluster: Topology) -> None:
     drawing = threading.Event()
     gate = threading.Event()
 
-    def held(asked: object) -> str:
+    def blocking_draw(asked: object) -> str:
         drawing.set()
         gate.wait(PATIENCE_S)
         return f"picture of {asked[1]}"  # type: ignore[index]
 
-    panel._pictures = Later(held, panel._show)
+    panel._pictures = Later(blocking_draw, panel._show)
     panel._boxes["master-1"].value = True
     assert "loses quorum" in panel._verdicts.value
     assert drawing.wait(PATIENCE_S)
@@ -123,34 +122,34 @@ def test_a_toggle_does_not_wait_for_its_picture(cluster: Topology) -> None:
 
 def test_what_is_overtaken_is_never_drawn() -> None:
     gate = threading.Event()
-    begun = threading.Event()
+    started = threading.Event()
     drawn = []
     shown = []
 
     def draw(what: int) -> int:
         drawn.append(what)
-        begun.set()
+        started.set()
         gate.wait(PATIENCE_S)
         return what
 
-    later = Later(draw, shown.append)
-    later.ask(1)
-    assert begun.wait(PATIENCE_S)
-    for what in (2, 3, 4):
-        later.ask(what)
+    worker = Later(draw, shown.append)
+    worker.ask(1)
+    assert started.wait(PATIENCE_S)
+    for request in (2, 3, 4):
+        worker.ask(request)
     gate.set()
-    assert later.settle()
+    assert worker.settle()
     assert drawn == [1, 4] and shown == [4]
 
 
 def test_a_picture_that_fails_is_told_and_the_next_one_is_drawn() -> None:
     shown: list[float] = []
-    later = Later(lambda what: 1 / what, shown.append)
-    later.ask(0)
+    worker = Later(lambda request: 1 / request, shown.append)
+    worker.ask(0)
     with pytest.raises(ZeroDivisionError):
-        later.settle()
-    later.ask(2)
-    assert later.settle()
+        worker.settle()
+    worker.ask(2)
+    assert worker.settle()
     assert shown == [0.5]
 
 
@@ -172,21 +171,21 @@ def test_export_runs_in_the_background_and_writes_the_current_design(
     panel = WhatIfPanel(cluster, tmp_path / "out", design="reference.yaml")
     panel.widget()
     gate = threading.Event()
-    begun = threading.Event()
+    started = threading.Event()
     panel.turn(workers=1)
     export = panel.export
     written = []
 
-    def held(progress: Progress) -> object:
+    def blocking_export(progress: Progress) -> object:
         progress(3, 20, "availability")
-        begun.set()
+        started.set()
         assert gate.wait(60)
         written.extend(export(200, progress))
         return written
 
-    monkeypatch.setattr(panel, "export", held)
+    monkeypatch.setattr(panel, "export", blocking_export)
     panel._export()
-    assert begun.wait(60)
+    assert started.wait(60)
     assert '<progress value="3" max="20"' in panel._status.value and panel._save.disabled
     panel._sliders[0].value = 2.0
     assert panel.change.growth == 2.0
@@ -222,17 +221,20 @@ def test_the_pictures_of_a_plan_are_the_same_each_time(found: Answers) -> None:
 
 
 def test_kinds_of_hops_differ_in_grey() -> None:
-    """Lightness, or a hatch, tells every two kinds apart that stand in one bar."""
+    """Hop types that share a bar must differ in lightness or hatch."""
     from matplotlib.colors import to_rgb
 
-    def look(kind: str) -> tuple[float, str]:
+    def get_greyscale_style(kind: str) -> tuple[float, str]:
         r, g, b = to_rgb(KINDS[kind][0])
         return 0.2126 * r + 0.7152 * g + 0.0722 * b, KINDS[kind][1]
 
     kinds = ["network", "quorum", "processor", "queue"]
     for i, a in enumerate(kinds):
         for b in kinds[i + 1 :]:
-            assert look(a)[1] != look(b)[1] or abs(look(a)[0] - look(b)[0]) > 0.15
+            assert (
+                get_greyscale_style(a)[1] != get_greyscale_style(b)[1]
+                or abs(get_greyscale_style(a)[0] - get_greyscale_style(b)[0]) > 0.15
+            )
 
 
 def test_a_bar_beyond_its_edge_says_so() -> None:
@@ -243,9 +245,9 @@ def test_a_bar_beyond_its_edge_says_so() -> None:
 
 
 def test_the_panel_says_it_without_a_browser(cluster: Topology) -> None:
-    told = repr(WhatIfPanel(cluster))
-    assert told.startswith("WhatIfPanel of hybrid, for 24 months: current design. worker-1's memory ")
-    assert told.startswith("WhatIfPanel of hybrid, for 24 months: current design. worker-1's memory runs out")
-    assert "2 Gbps" in told  # the uplink is too small if Solana runs as a validator
+    text = repr(WhatIfPanel(cluster))
+    assert text.startswith("WhatIfPanel of hybrid, for 24 months: current design. worker-1's memory ")
+    assert text.startswith("WhatIfPanel of hybrid, for 24 months: current design. worker-1's memory runs out")
+    assert "2 Gbps" in text  # the uplink is too small if Solana runs as a validator
     bundle = WhatIfPanel(cluster)._repr_mimebundle_()
     assert "meshlab-downtime" in bundle["text/html"]

@@ -79,7 +79,9 @@ def _cell_class(cell: Text) -> str:
         return f"tone {_TONES[text[0]]}"
     if any(len(word) > _LONG_WORD for word in text.split()):
         return "long"
-    return "short" if len(text) <= _SHORT_CELL else "text" if len(text) > _LONG_CELL else ""
+    if len(text) <= _SHORT_CELL:
+        return "short"
+    return "text" if len(text) > _LONG_CELL else ""
 
 
 @cache

@@ -20,10 +20,10 @@ def markdown_report(document: blocks.Document, figures: Mapping[str, str]) -> st
     parts = [f"# {_escape(document.title)}", *map(writer.line, document.subtitles)]
     for section in document.sections:
         parts.append(f"## {_escape(section.title)}")
-        for listed, run in groupby(
-            section.blocks, lambda one: isinstance(one, blocks.Statement | blocks.Fact)
-        ):
-            parts.append(("\n" if listed else "\n\n").join(filter(None, map(writer.block, run))))
+        groups = groupby(section.blocks, lambda block: isinstance(block, blocks.Statement | blocks.Fact))
+        for is_list, group in groups:
+            separator = "\n" if is_list else "\n\n"
+            parts.append(separator.join(filter(None, map(writer.block, group))))
     return "\n\n".join(filter(None, parts)) + "\n"
 
 

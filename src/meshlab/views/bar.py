@@ -1,4 +1,4 @@
-"""How far long work is, in a notebook's cell: a bar that is there while it lasts and leaves nothing behind."""
+"""A notebook progress bar that disappears when the work finishes."""
 
 from __future__ import annotations
 
@@ -8,16 +8,15 @@ from html import escape
 from typing import Any, Self, cast
 
 EVERY_S = 0.2
-"""Seconds between two changes of the bar at least."""
 
 
 class Bar:
-    """A bar in the cell that works; in a plain terminal, nothing.
+    """A progress bar in the running notebook cell. Shows nothing outside a notebook.
 
     Parameters
     ----------
-    words
-        What is done, for people.
+    label
+        Description of the task.
 
     Examples
     --------
@@ -32,7 +31,7 @@ class Bar:
         self._last = 0.0
 
     def at(self, done: int, of: int, what: str = "") -> None:
-        """Says how many of how many steps are done, and what is at work now."""
+        """Report the number of completed steps and the item in progress."""
         now = time.monotonic()
         if self._handle is not None and now - self._last >= EVERY_S:
             self._last = now
@@ -63,7 +62,7 @@ def _bundle(html: str) -> dict[str, str]:
 
 
 def bar_html(words: str, done: int, of: int) -> str:
-    """Gives a bar with its words and its numbers; without an end known, it says only that something is at work."""
-    far = f' value="{done}" max="{of}"' if of else ""
-    told = f", {done} of {of}" if of else " …"
-    return f'<progress{far} aria-label="{escape(words)}"></progress> ▶ {escape(words)}{told}'
+    """Return a labelled HTML progress bar, which is indeterminate if `total` is 0."""
+    attributes = f' value="{done}" max="{of}"' if of else ""
+    suffix = f", {done} of {of}" if of else " …"
+    return f'<progress{attributes} aria-label="{escape(words)}"></progress> ▶ {escape(words)}{suffix}'

@@ -1,3 +1,4 @@
+// Incident replay: shows the precomputed table and diagram for the time selected with the slider.
 const frames = JSON.parse(document.getElementById("frames").textContent);
 const slider = document.getElementById("time");
 const line = document.querySelector(".meshlab-now");
@@ -24,7 +25,7 @@ function show(time) {
   slider.setAttribute("aria-valuetext", `${time.toFixed(1)} seconds: ${frames.words[at]}`);
 }
 
-// The slider's places are coarser than the moments: a place shows the last moment that rounds to it.
+// Several frames can fall within one slider step. Show the last one that rounds to the slider's value.
 function move() {
   const time = Number(slider.value);
   at = frameAt(time + Number(slider.step) / 2);

@@ -1,4 +1,4 @@
-"""An incident as one page without a kernel: slider, predicted above observed, map and states of each moment."""
+"""A standalone HTML page that replays an incident and compares predicted with observed states."""
 
 from __future__ import annotations
 
@@ -12,28 +12,23 @@ from meshlab.views.panels.incident import LANES, IncidentPanel
 from meshlab.views.state_badges import svg
 
 MOST = 120
-"""Moments at which something changes that are told apart; a longer incident keeps its first ones."""
+"""State changes after this many frames are omitted."""
 
 
 def incident_page(panel: IncidentPanel, title: str, said: str = "") -> str:
-    """Gives an incident's page, which needs nothing else and asks nobody for anything.
+    """Return a self-contained incident page that makes no network requests.
 
-    Parameters
-    ----------
-    panel
-        The incident, with what was predicted for its cause.
-    said
-        What happened and why, in a sentence or two.
+    `panel` supplies the observed and predicted timelines. `summary` describes the incident in a sentence or two.
     """
     times = [0.0, *(time for _, time in panel.moments())][:MOST]
-    maps, which = _maps(panel, times)
+    maps, map_indices = _maps(panel, times)
     lanes = Lanes(panel.lanes(), LANES)
     frames = {
         "times": times,
         "words": [panel.words(time) for time in times],
         "tables": [panel.table(time) for time in times],
         "maps": maps,
-        "map": which,
+        "map": map_indices,
         "lanes": {"start": lanes.start, "end": lanes.end, "left": lanes.left, "width": lanes.width},
     }
     slider = {"first": panel.worst(), "horizon": panel.observed.horizon}
@@ -41,23 +36,23 @@ def incident_page(panel: IncidentPanel, title: str, said: str = "") -> str:
 
 
 def write_page(panel: IncidentPanel, path: Path, title: str, said: str = "") -> Path:
-    """Writes an incident's page to a file and gives the file back; texts as in `incident_page`."""
+    """Write the page from `render_incident_page` and return its path."""
     path.write_text(incident_page(panel, title, said), encoding="utf-8")
     return path
 
 
 def _maps(panel: IncidentPanel, times: list[float]) -> tuple[list[str], list[int]]:
-    """The maps that differ, as addresses of pictures, and which of them belongs to each moment."""
+    """Return the distinct topology diagrams as data URLs, and the index of the diagram for each time."""
     import matplotlib
 
-    drawn: dict[tuple[tuple[str, State], ...], str] = {}
-    found: dict[str, int] = {}
-    which = []
+    url_by_states: dict[tuple[tuple[str, State], ...], str] = {}
+    index_by_url: dict[str, int] = {}
+    map_indices = []
     for time in times:
         states = tuple(panel.seen(time).items())
-        if states not in drawn:  # drawing one takes a fifth of a second
+        if states not in url_by_states:  # each diagram takes about 0.2 s to draw
             with matplotlib.rc_context({"svg.fonttype": "none"}):  # a third of the size
                 picture = base64.b64encode(svg(panel.map(time))).decode("ascii")
-            drawn[states] = f"data:image/svg+xml;base64,{picture}"
-        which.append(found.setdefault(drawn[states], len(found)))
-    return list(found), which
+            url_by_states[states] = f"data:image/svg+xml;base64,{picture}"
+        map_indices.append(index_by_url.setdefault(url_by_states[states], len(index_by_url)))
+    return list(index_by_url), map_indices

@@ -1,4 +1,4 @@
-"""Intervals as small pictures in a table's cell: drawn in the browser, in the colour of the text, in no time."""
+"""Inline SVG interval bars for table cells, drawn in the surrounding text colour."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import math
 from html import escape
 
 WIDE, HIGH = 170, 14
-"""Pixels."""
 
 
 def interval_bar(
@@ -20,26 +19,26 @@ def interval_bar(
     before: float | None = None,
     said: str = "",
 ) -> str:
-    """Gives an interval as an SVG picture: a bar from low to high, a line at the middle.
+    """Return an SVG bar from `low` to `high` with a line at `mid`.
 
     Parameters
     ----------
-    ends
-        What the left and the right edge stand for; beyond them an arrow says so.
-    mark
-        A limit, drawn as a dashed line through the whole height.
-    before
-        What the middle was before the change, drawn as a small circle.
-    said
-        The picture in words.
+    axis_range
+        Values at the left and right edges. If `mid` is beyond the right edge, it is drawn as an arrow.
+    limit
+        A threshold, drawn as a dashed line.
+    baseline
+        The value of `mid` before the change, drawn as a small circle.
+    alt_text
+        Description for screen readers.
     """
 
-    def at(value: float) -> float:
+    def to_x(value: float) -> float:
         return 4 + (WIDE - 8) * min(1.0, max(0.0, _part(value, ends, logarithmic)))
 
-    x0 = at(low)
-    x = at(mid)
-    x1 = at(high)
+    x0 = to_x(low)
+    x = to_x(mid)
+    x1 = to_x(high)
     middle = HIGH / 2
     parts = [
         f'<line x1="4" y1="{middle:g}" x2="{WIDE - 4}" y2="{middle:g}" stroke="currentColor" stroke-opacity=".2"/>',
@@ -47,13 +46,14 @@ def interval_bar(
         'fill-opacity=".28"/>',
     ]
     if mark is not None:
-        m = at(mark)
+        limit_x = to_x(mark)
         parts.append(
-            f'<line x1="{m:.1f}" y1="0" x2="{m:.1f}" y2="{HIGH}" stroke="currentColor" stroke-dasharray="3 2"/>'
+            f'<line x1="{limit_x:.1f}" y1="0" x2="{limit_x:.1f}" y2="{HIGH}" '
+            'stroke="currentColor" stroke-dasharray="3 2"/>'
         )
-    if before is not None and abs(at(before) - x) > 0.5:
+    if before is not None and abs(to_x(before) - x) > 0.5:
         parts.append(
-            f'<circle cx="{at(before):.1f}" cy="{middle:g}" r="3.5" fill="none" stroke="currentColor"/>'
+            f'<circle cx="{to_x(before):.1f}" cy="{middle:g}" r="3.5" fill="none" stroke="currentColor"/>'
         )
     if mid > ends[1]:
         parts.append(
@@ -70,7 +70,9 @@ def interval_bar(
 
 
 def _part(value: float, ends: tuple[float, float], logarithmic: bool) -> float:
-    if not logarithmic or math.isinf(value):
-        return math.inf if math.isinf(value) else (value - ends[0]) / (ends[1] - ends[0])
-    least = math.log(ends[0])
-    return (math.log(max(value, ends[0])) - least) / (math.log(ends[1]) - least)
+    if math.isinf(value):
+        return math.inf
+    if not logarithmic:
+        return (value - ends[0]) / (ends[1] - ends[0])
+    log_min = math.log(ends[0])
+    return (math.log(max(value, ends[0])) - log_min) / (math.log(ends[1]) - log_min)

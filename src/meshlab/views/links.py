@@ -1,4 +1,4 @@
-"""Links to files that were written, as a notebook can follow them: beside it, and of the same server."""
+"""Relative links to generated files, for display in a notebook."""
 
 from __future__ import annotations
 
@@ -15,21 +15,23 @@ class Links:
     Parameters
     ----------
     files
-        The files, each with a word or two on what it is.
+        Pairs of a path and a short description.
     """
 
     def __init__(self, files: Iterable[tuple[Path, str]]) -> None:
         self.files = tuple(files)
 
     def __repr__(self) -> str:
-        return "\n".join(f"{path}: {said}" for path, said in self.files)
+        return "\n".join(f"{path}: {description}" for path, description in self.files)
 
     def _repr_html_(self) -> str:
-        items = "".join(f"<li>{link_html(path)}: {escape(said)}</li>" for path, said in self.files)
+        items = "".join(
+            f"<li>{link_html(path)}: {escape(description)}</li>" for path, description in self.files
+        )
         return f'<ul class="meshlab-links">{items}</ul>'
 
 
 def link_html(path: Path) -> str:
-    """Gives a link to a file, relative to the folder that the kernel works in: the notebook's own."""
-    way = Path(os.path.relpath(path)).as_posix()
-    return f'<a href="{quote(way)}" target="_blank" rel="noopener">{escape(way)}</a>'
+    """Return an HTML link relative to the kernel's working directory, which contains the notebook."""
+    relative_path = Path(os.path.relpath(path)).as_posix()
+    return f'<a href="{quote(relative_path)}" target="_blank" rel="noopener">{escape(relative_path)}</a>'

@@ -1,4 +1,4 @@
-"""Figures as a notebook shows them: with words for those who do not see them, and not glaring in a dark theme."""
+"""Notebook display of figures, with alt text and dark theme support."""
 
 from __future__ import annotations
 
@@ -14,19 +14,11 @@ DARK = (
     '<style>body[data-jp-theme-light="false"] img.meshlab-picture'
     "{filter:invert(0.93) hue-rotate(180deg)}</style>"
 )
-"""Paper gets dark and ink light, and colours stay what they are, in the dark theme of JupyterLab."""
+"""Inverts lightness but preserves hues in JupyterLab's dark theme."""
 
 
 class Picture:
-    """A figure for a notebook's output.
-
-    Parameters
-    ----------
-    figure
-        What to show.
-    said
-        What it shows, in words; its title where left out.
-    """
+    """A figure wrapped for notebook output. `alt_text` defaults to the figure's title."""
 
     def __init__(self, figure: Figure, said: str = "") -> None:
         self.figure = figure
@@ -37,13 +29,13 @@ class Picture:
 
     def _repr_mimebundle_(self, **_: Any) -> dict[str, str]:
         width = round(self.figure.get_figwidth() * PIXELS)
-        shown = DARK + picture_html(png(self.figure, DPI, signed=True), self.said, width=width)
-        return {"text/html": shown, "text/plain": repr(self)}
+        html = DARK + picture_html(png(self.figure, DPI, signed=True), self.said, width=width)
+        return {"text/html": html, "text/plain": repr(self)}
 
 
 def title(figure: Figure) -> str:
-    """Gives the title of a figure, wherever its maker has put it: of the whole, of its axes, or as a bold line."""
-    above = [figure.get_suptitle()]
-    above += [axes.get_title(loc=place) for axes in figure.axes for place in ("left", "center", "right")]
-    above += [text.get_text() for text in figure.texts]
-    return next((" ".join(text.split()) for text in above if text), "")
+    """Return the first non-empty text among the figure title, the axes titles and the figure's text elements."""
+    candidates = [figure.get_suptitle()]
+    candidates += [axes.get_title(loc=place) for axes in figure.axes for place in ("left", "center", "right")]
+    candidates += [text.get_text() for text in figure.texts]
+    return next((" ".join(text.split()) for text in candidates if text), "")

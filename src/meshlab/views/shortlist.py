@@ -13,7 +13,7 @@ MAX_WORKLOADS = 15
 
 
 def most_affected(topology: Topology, harm: Mapping[str, Any], most: int | None = MAX_WORKLOADS) -> list[str]:
-    """Return the keys of `harm`: the cluster's own services, then up to `most` ordinary workloads, worst first."""
+    """Return the keys of `impact`: cluster services first, then up to `limit` application workloads, worst first."""
     ordinary = {workload.name for workload in topology.applications}
     ranked = sorted((name for name in harm if name in ordinary), key=harm.__getitem__, reverse=True)
     return [*(name for name in harm if name not in ordinary), *ranked[:most]]
@@ -21,13 +21,11 @@ def most_affected(topology: Topology, harm: Mapping[str, Any], most: int | None 
 
 def simulated_harm(prediction: Prediction) -> dict[str, tuple[float, float]]:
     """Return each service's rank for `most_affected`: downtime, then time degraded."""
-    return {name: (one.mean, one.degraded_p50) for name, one in prediction.services.items()}
+    return {name: (outlook.mean, outlook.degraded_p50) for name, outlook in prediction.services.items()}
 
 
 def omitted(count: int, where: str) -> list[str]:
     """Return the note about workloads that `most_affected` left out, if any."""
-    return (
-        [f"{count:,} more workload{'s' * (count > 1)}, none worse than those shown: see {where}"]
-        if count
-        else []
-    )
+    if not count:
+        return []
+    return [f"{count:,} more workload{'s' * (count > 1)}, none worse than those shown: see {where}"]

@@ -1,4 +1,4 @@
-"""Words and shapes for states in HTML: nothing rests on colour alone."""
+"""Accessible HTML for component states, status lines and figures. Colour is never the only indicator."""
 
 from __future__ import annotations
 
@@ -26,11 +26,10 @@ MARKS = {
     State.NO_QUORUM: "✖",
     State.DOWN: "▼",
 }
-"""A shape for every state."""
 PIXELS = 100
-"""Of the page, for an inch of a figure: text of 6.5 points, the smallest there is, is 9 pixels high."""
+"""CSS pixels per figure inch. At this scale the smallest text, 6.5 pt, is 9 pixels high."""
 _DRAWING = threading.Lock()
-"""matplotlib draws for one thread at a time; panels draw behind each other's back."""
+"""matplotlib is not thread-safe, and panels render concurrently."""
 
 
 def cell(state: State | None) -> Cell:
@@ -48,13 +47,7 @@ def status_html(markup: str, *, bad: bool = False) -> str:
 
 
 def picture_html(picture: bytes, said: str, *, width: int = 0) -> str:
-    """Gives a picture (PNG or SVG) as HTML, with what it shows in words for those who do not see it.
-
-    Parameters
-    ----------
-    width
-        How wide it is at most, in pixels of the page; 0 leaves it to the picture.
-    """
+    """Return an ``<img>`` tag that embeds a PNG or SVG. `width` is in CSS pixels; 0 uses the image's width."""
     kind = "png" if picture.startswith(b"\x89PNG") else "svg+xml"
     data = base64.b64encode(picture).decode("ascii")
     size = f' width="{width}"' if width else ""
@@ -65,7 +58,7 @@ def picture_html(picture: bytes, said: str, *, width: int = 0) -> str:
 
 
 def png(figure: Figure, dpi: int = 80, *, signed: bool = False) -> bytes:
-    """Gives a figure as a PNG; `signed` says in it which matplotlib has drawn it."""
+    """Render a figure as PNG. If `signed`, include the matplotlib version in the metadata."""
     buffer = BytesIO()
     with _DRAWING:
         figure.savefig(buffer, format="png", dpi=dpi, metadata=None if signed else {"Software": None})
@@ -73,7 +66,7 @@ def png(figure: Figure, dpi: int = 80, *, signed: bool = False) -> bytes:
 
 
 def svg(figure: Figure) -> bytes:
-    """Gives a figure as an SVG, sharp at any size; the same bytes each time. It takes no longer than a PNG."""
+    """Render a figure as byte-for-byte reproducible SVG. This is as fast as rendering a PNG."""
     import matplotlib
 
     buffer = BytesIO()
@@ -83,5 +76,5 @@ def svg(figure: Figure) -> bytes:
 
 
 def sharp_html(figure: Figure, said: str) -> str:
-    """Gives a figure as HTML at its natural size, at which its smallest words can be read; smaller where it must."""
+    """Return an ``<img>`` tag with the figure as SVG at its natural size, scaled down only to fit the page."""
     return picture_html(svg(figure), said, width=round(figure.get_figwidth() * PIXELS))

@@ -1,7 +1,7 @@
-"""Colours, hatches and marks of states and components, the same in every picture.
+"""Colours, hatches and markers shared by all plots.
 
-The colours are from the palette of Okabe and Ito (distinguishable with every common colour blindness), with
-lightness falling as severity rises; a hatch and a word go with each, so that nothing rests on colour alone.
+Colours come from the colour-blind-safe Okabe-Ito palette and darken with severity. Each state also has a hatch
+and a label, so colour is never the only indicator.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from meshlab.model.states import State
 
 @dataclass(frozen=True)
 class Look:
-    """How a state is drawn: fill, hatch, a marker for points, the colour of text upon the fill."""
+    """The fill colour, hatch, point marker and text colour of a state."""
 
     colour: str
     hatch: str
@@ -40,7 +40,7 @@ MUTED = "#5b6775"
 """Secondary text."""
 PAPER = "#ffffff"
 FAINT = "#c9d2dc"
-"""Lines that should be there but not be looked at."""
+"""Grid lines and other unobtrusive lines."""
 MESH = "#5aa9a1"
 """The WireGuard mesh."""
 
@@ -49,16 +49,16 @@ PLACES = {
     "cloud": ("#e6f4f1", "#1f7a6d"),
     "datacentre": ("#e8f0fb", "#2f63b8"),
 }
-"""Fill and edge of a site, by its kind of place."""
+"""Fill and edge colours by site type."""
 
 BADGES = {
     "etcd": ("#356aa0", "#ffffff"),
     "api": ("#3f4a57", "#ffffff"),
     **{name: (profile.color, "#ffffff") for name, profile in PROFILES.items()},
 }
-"""Fill and text colour of a badge: what runs on a machine."""
+"""Fill and text colours of the service badges on a machine."""
 
 
 def look(state: State | None) -> Look:
-    """Gives how a state is drawn; no state known is drawn as plain paper."""
+    """Return the style of a state. An unknown state is drawn blank."""
     return STATES[state] if state is not None else Look(PAPER, "", ".", INK)

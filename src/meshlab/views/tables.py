@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 
 class Sheet(pd.DataFrame):
-    """A table that a notebook shows whole: every row, every word, read from the left."""
+    """A left-aligned DataFrame that notebooks display without truncation."""
 
     @property
     def _constructor(self) -> type[Sheet]:
@@ -41,12 +41,12 @@ class Sheet(pd.DataFrame):
 
 
 def _frame(rows: Iterable[Mapping[str, object]], index: str) -> Sheet:
-    listed = list(rows)
-    return Sheet(listed, columns=None if listed else [index]).set_index(index)
+    records = list(rows)
+    return Sheet(records, columns=None if records else [index]).set_index(index)
 
 
 class Prose:
-    """Points in words: a list in a notebook, a line each elsewhere; an indented line belongs to the one above it."""
+    """Text shown as a bullet list in notebooks and as plain lines elsewhere. Indented lines are nested items."""
 
     def __init__(self, lines: Iterable[str]) -> None:
         self.lines = tuple(line for line in lines if line.strip())
@@ -79,17 +79,17 @@ def plan_table(plan: CapacityPlan, caption: str) -> Sheet:
 
 
 def findings(found: Iterable[Finding]) -> Sheet:
-    """Gives what a review found, worst first: severity, what is wrong, the way out."""
+    """Tabulate review findings and their fixes, most severe first."""
     order = {"error": 0, "warning": 1, "info": 2}
     rows = [
-        {"rule": f.rule, "severity": f.severity, "what": f.message, "way out": f.fix}
-        for f in sorted(found, key=lambda f: order[f.severity])
+        {"rule": finding.rule, "severity": finding.severity, "what": finding.message, "way out": finding.fix}
+        for finding in sorted(found, key=lambda finding: order[finding.severity])
     ]
     return _frame(rows, "rule")
 
 
 def room(found: Iterable[Fit]) -> Sheet:
-    """Gives what each machine's workloads need of what it has; what does not fit says why."""
+    """Tabulate required and available resources per machine, with the reason for any shortfall."""
     rows = [
         {
             "machine": fit.machine,
@@ -104,17 +104,17 @@ def room(found: Iterable[Fit]) -> Sheet:
 
 
 def requests(found: Iterable[Latency]) -> Sheet:
-    """Gives how long each kind of request takes, and what most of that is."""
+    """Tabulate the latency of each request type and its largest contributor."""
     rows = [
         {
-            "request": one.request,
-            "median": _milliseconds(one.p50.value),
-            "p95": _milliseconds(one.p95.value),
-            "p99": _milliseconds(one.p99.value),
-            "mostly": one.dominant,
-            "saturates at": f"{one.most:,.0f} requests/s",
+            "request": latency.request,
+            "median": _milliseconds(latency.p50.value),
+            "p95": _milliseconds(latency.p95.value),
+            "p99": _milliseconds(latency.p99.value),
+            "mostly": latency.dominant,
+            "saturates at": f"{latency.most:,.0f} requests/s",
         }
-        for one in found
+        for latency in found
     ]
     return _frame(rows, "request")
 
@@ -128,7 +128,7 @@ def _meanwhile(exposure: Exposure | None) -> str:
 
 
 def ways_out(advice: Advice) -> Sheet:
-    """Gives the ways out for one raft group, the safest first."""
+    """Tabulate the recovery options for a Raft group, safest first."""
     rows = [
         {
             "do": action.what,
@@ -142,32 +142,32 @@ def ways_out(advice: Advice) -> Sheet:
 
 
 def outlooks(prediction: Prediction) -> Sheet:
-    """Gives the predicted downtime of each service: the middle, and what nine of ten histories keep."""
+    """Tabulate the median predicted downtime of each service and its 90 % interval."""
     rows = [
         {
             "service": name,
-            "down (median)": _short(one.p50),
-            "90 % between": f"{_short(one.p05)} to {_short(one.p95)}",
+            "down (median)": _short(outlook.p50),
+            "90 % between": f"{_short(outlook.p05)} to {_short(outlook.p95)}",
         }
-        for name, one in prediction.services.items()
+        for name, outlook in prediction.services.items()
     ]
     return _frame(rows, "service")
 
 
 def outages(found: Iterable[Outage]) -> Sheet:
-    """Gives each service's outage as it was predicted for the cause, and as it was observed."""
+    """Tabulate the predicted and observed outage of each service."""
     rows = []
-    for one in found:
-        low, mid, high = map(_short, (one.expected.low, one.expected.mid, one.expected.high))
-        seen = "not observed"
-        if one.measured is not None and one.measured_range is not None:
-            seen = f"{_short(one.measured)} ({' to '.join(map(_short, one.measured_range))})"
-        inside = {True: "● inside", False: "▲ outside", None: "– not compared"}[one.inside]
+    for outage in found:
+        low, mid, high = map(_short, (outage.expected.low, outage.expected.mid, outage.expected.high))
+        observed = "not observed"
+        if outage.measured is not None and outage.measured_range is not None:
+            observed = f"{_short(outage.measured)} ({' to '.join(map(_short, outage.measured_range))})"
+        inside = {True: "● inside", False: "▲ outside", None: "– not compared"}[outage.inside]
         rows.append(
             {
-                "service": one.service,
+                "service": outage.service,
                 "predicted": f"{mid} ({low} to {high})",
-                "observed": seen,
+                "observed": observed,
                 "interval": inside,
             }
         )
@@ -187,7 +187,7 @@ def _short(value: float) -> str:
 
 
 def plan(made: Plan) -> Sheet:
-    """Gives a plan as a table: what each step does, why, how long it takes, and whether it can be undone."""
+    """Tabulate each step of a plan with its reason, duration and reversibility."""
     from meshlab.provision.plan.preview import duration as how_long
 
     rows = [
@@ -204,48 +204,56 @@ def plan(made: Plan) -> Sheet:
 
 
 def plan_in_short(made: Plan) -> Sheet:
-    """Gives a plan by system: how many steps, how long they take, what is done once, what it costs."""
+    """Summarise a plan by system: step count, duration, irreversible steps and cost."""
     rows = []
     for system in dict.fromkeys(step.system for step in made):
-        mine = [step for step in made if step.system == system]
-        cost = sum(step.cost.monthly for step in mine)
-        least = "at least " if any(step.cost.missing for step in mine) else ""
+        system_steps = [step for step in made if step.system == system]
+        cost = sum(step.cost.monthly for step in system_steps)
+        prefix = "at least " if any(step.cost.missing for step in system_steps) else ""
         rows.append(
             {
                 "system": system,
-                "steps": len(mine),
-                "take together": _short(sum(step.duration.quantile(0.5) for step in mine)),
-                "done once, never retried blindly": "; ".join(s.title for s in mine if s.irreversible) or "-",
-                "USD a month": f"{least}{cost:,.0f}" if cost or least else "-",
+                "steps": len(system_steps),
+                "take together": _short(sum(step.duration.quantile(0.5) for step in system_steps)),
+                "done once, never retried blindly": "; ".join(s.title for s in system_steps if s.irreversible)
+                or "-",
+                "USD a month": f"{prefix}{cost:,.0f}" if cost or prefix else "-",
             }
         )
     return _frame(rows, "system")
 
 
 def claims(result: Mapping[str, object], *, measured: bool = False) -> Sheet:
-    """Gives the claims of a verification and whether each holds; with what was measured if asked for."""
+    """Tabulate verification checks and their results, optionally with the measured values."""
     from meshlab.provision.systems.verify import checks
 
     rows = []
-    for one in checks(result):
-        holds = {"passed": "● yes", "failed": "✖ no", "not run": "○ not run"}[one["status"]]
-        row = {"claim": one["claim"], "holds": holds}
-        rows.append(row | {"measured": one["measured"]} if measured else row)
+    for check in checks(result):
+        verdict = {"passed": "● yes", "failed": "✖ no", "not run": "○ not run"}[check["status"]]
+        row = {"claim": check["claim"], "holds": verdict}
+        rows.append(row | {"measured": check["measured"]} if measured else row)
     return _frame(rows, "claim")
 
 
 def built(made: Plan, steps: Mapping[str, str]) -> Sheet:
-    """Gives how many steps of each system there were, and how many of them are done."""
+    """Tabulate the total and completed steps of each system."""
     rows = []
     for system in dict.fromkeys(step.system for step in made):
-        mine = [step for step in made if step.system == system]
-        over = sum(steps[step.id] in ("done", "adopted") for step in mine)
-        rows.append({"system": system, "steps": len(mine), "done": over, "the last of them": mine[-1].title})
+        system_steps = [step for step in made if step.system == system]
+        done_count = sum(steps[step.id] in ("done", "adopted") for step in system_steps)
+        rows.append(
+            {
+                "system": system,
+                "steps": len(system_steps),
+                "done": done_count,
+                "the last of them": system_steps[-1].title,
+            }
+        )
     return _frame(rows, "system")
 
 
 def causes(explanation: Explanation, most: int = 6) -> Sheet:
-    """Gives the likeliest causes in order; those that would have looked the same stand beside each other."""
+    """Tabulate the most likely causes, each with the causes that are indistinguishable from it."""
     from meshlab.incident.report.formatting import UNKNOWN_CAUSE, percent, unknown_share
 
     rows = [
@@ -258,32 +266,39 @@ def causes(explanation: Explanation, most: int = 6) -> Sheet:
         for cause in explanation.causes[:most]
     ]
     named = [
-        {"cause": one.name, "probability": percent(one.probability), "looks the same": "", "why": one.text}
-        for one in explanation.named[:most]
+        {
+            "cause": cause.name,
+            "probability": percent(cause.probability),
+            "looks the same": "",
+            "why": cause.text,
+        }
+        for cause in explanation.named[:most]
     ]
     rows = [*named, *rows] if explanation.first_named else [*rows, *named]
-    if none := unknown_share(explanation):
-        rows.append({"cause": UNKNOWN_CAUSE, "probability": none, "looks the same": "", "why": ""})
+    if unknown_probability := unknown_share(explanation):
+        rows.append(
+            {"cause": UNKNOWN_CAUSE, "probability": unknown_probability, "looks the same": "", "why": ""}
+        )
     return _frame(rows, "cause")
 
 
 def proposals(report: Report) -> Sheet:
-    """Gives what a report proposes to do, most urgent first, each with its reason."""
-    rows = [{"kind": one.kind, "action": one.text, "because": one.why} for one in report.actions]
+    """Tabulate a report's recommended actions and their reasons, most urgent first."""
+    rows = [{"kind": action.kind, "action": action.text, "because": action.why} for action in report.actions]
     return _frame(rows, "kind")
 
 
 def targets(results: Iterable[tuple[str, list[tuple[str, float, bool]]]]) -> Sheet:
-    """Gives what the validation was to reach, and in how many cells it does."""
+    """Tabulate the validation targets and the number of experiment cells that meet each."""
     from meshlab.validation.stored import target
 
     rows = []
-    for title, found in results:
-        what, cells, reached, worst = target(title, found)
-        rows.append({"target": what, "cells": int(cells), "reached in": reached, "worst": worst})
+    for title, cell_results in results:
+        label, cells, reached, worst = target(title, cell_results)
+        rows.append({"target": label, "cells": int(cells), "reached in": reached, "worst": worst})
     return _frame(rows, "target")
 
 
 def held(checks: Iterable[tuple[str, bool]]) -> Sheet:
-    """Gives checks and whether they hold, in words."""
-    return _frame(({"check": what, "holds": "yes" if well else "NO"} for what, well in checks), "check")
+    """Tabulate named checks as passed or failed."""
+    return _frame(({"check": name, "holds": "yes" if passed else "NO"} for name, passed in checks), "check")

@@ -1,4 +1,4 @@
-"""Tables for a terminal: as wide as their content, plain text when they go to a file."""
+"""Plain-text tables that fit the terminal width."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from meshlab.model.sanitize import plain
 from meshlab.views.terminal import GLUE, UNIT, glued, width
 
 NAME_WIDTH = 24
-"""A name of up to so many characters is never broken over lines, nor is a word where there is room for its column."""
+"""Row names up to this length are never wrapped. Nor are words, if their column fits."""
 GAP = 2
 """Characters between two columns."""
 _NUMBER = r"[-+<>~±≤≥]?\s?\d[\d,]*(?:\.\d+)?(?:e[-+]?\d+)?"
@@ -21,21 +21,25 @@ _WORDS_FOR_NUMBERS = frozenset({"", "-", "never", "now", "not seen"})
 
 
 def text_table(title: str, columns: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    """Gives a table as text: numbers to the right, columns without content left out, nothing of the data obeyed.
+    """Format a table, right-aligning numbers, omitting empty columns and neutralising control characters.
 
-    A number stays on one line with its unit. Where the room is too narrow for the columns side by side, each row is
-    a block of lines, one for each column.
+    A number stays on the same line as its unit. If the columns do not fit side by side, each row becomes a
+    block with one line per column.
     """
     cells = [[plain(cell, line=True) for cell in row] for row in rows]
-    kept = [k for k in range(len(columns)) if k == 0 or any(row[k] for row in cells)]
-    named = [columns[k] for k in kept]
-    cells = [[row[k] for k in kept] for row in cells]
-    room = width()
-    widths = _widths([[name, *(row[k] for row in cells)] for k, name in enumerate(named)], room)
+    visible_columns = [
+        index for index in range(len(columns)) if index == 0 or any(row[index] for row in cells)
+    ]
+    headings = [columns[index] for index in visible_columns]
+    cells = [[row[index] for index in visible_columns] for row in cells]
+    max_width = width()
+    widths = _widths(
+        [[name, *(row[index] for row in cells)] for index, name in enumerate(headings)], max_width
+    )
     heading = [plain(title, line=True)] if title else []
     if widths is None:
-        return "\n".join([*heading, *_blocks(named, cells, room)])
-    return "\n".join([*heading, _grid(named, cells, widths)])
+        return "\n".join([*heading, *_blocks(headings, cells, max_width)])
+    return "\n".join([*heading, _grid(headings, cells, widths)])
 
 
 def _grid(columns: Sequence[str], rows: Sequence[Sequence[str]], widths: Sequence[int]) -> str:
@@ -48,25 +52,27 @@ def _grid(columns: Sequence[str], rows: Sequence[Sequence[str]], widths: Sequenc
 
     ruled = Box("    \n    \n ── \n    \n    \n    \n    \n    \n")
     grid = Table(box=ruled, show_edge=False, pad_edge=False, padding=(0, GAP - 1, 0, 0))
-    for k, column in enumerate(columns):
-        numbers = _numeric([row[k] for row in rows])
+    for index, column in enumerate(columns):
+        numbers = _numeric([row[index] for row in rows])
         grid.add_column(
-            Text(_folded(column, widths[k])), justify="right" if numbers else "left", width=widths[k]
+            Text(_folded(column, widths[index])), justify="right" if numbers else "left", width=widths[index]
         )
     for row in rows:
-        grid.add_row(*(Text(_folded(cell, wide)) for cell, wide in zip(row, widths, strict=True)))
+        grid.add_row(
+            *(Text(_folded(cell, column_width)) for cell, column_width in zip(row, widths, strict=True))
+        )
     stream = StringIO()
-    whole = sum(widths) + GAP * len(widths)
-    Console(file=stream, width=whole, color_system=None, legacy_windows=False).print(grid)
-    return "\n".join(line[: whole - GAP].rstrip() for line in stream.getvalue().rstrip().splitlines())
+    total_width = sum(widths) + GAP * len(widths)
+    Console(file=stream, width=total_width, color_system=None, legacy_windows=False).print(grid)
+    return "\n".join(line[: total_width - GAP].rstrip() for line in stream.getvalue().rstrip().splitlines())
 
 
 def _blocks(columns: Sequence[str], rows: Sequence[Sequence[str]], room: int) -> list[str]:
     """Each row as lines of "heading: content", for terminals too narrow for columns."""
     lines: list[str] = []
     for row in rows:
-        for k, (column, cell) in enumerate(zip(columns, row, strict=True)):
-            if k == 0:
+        for index, (column, cell) in enumerate(zip(columns, row, strict=True)):
+            if index == 0:
                 lines += wrap(glued(cell), room) or [""]
             elif cell:
                 lines += wrap(glued(f"{column}: {cell}"), room, initial_indent="  ", subsequent_indent="    ")
@@ -74,25 +80,25 @@ def _blocks(columns: Sequence[str], rows: Sequence[Sequence[str]], room: int) ->
 
 
 def _numeric(cells: Sequence[str]) -> bool:
-    """Says whether a column holds quantities, which are read from the right."""
-    said = [cell for cell in cells if cell not in _WORDS_FOR_NUMBERS]
-    return bool(said) and all(_QUANTITY.fullmatch(cell) for cell in said)
+    """Return whether a column contains only quantities and placeholders."""
+    values = [cell for cell in cells if cell not in _WORDS_FOR_NUMBERS]
+    return bool(values) and all(_QUANTITY.fullmatch(cell) for cell in values)
 
 
 def _folded(text: str, room: int) -> str:
-    """Gives a cell broken into lines between words, never between a number and its unit."""
+    """Wrap a cell at word boundaries, keeping each number with its unit."""
     words = " ".join(piece for word in glued(text).split(" ") for piece in _pieces(word, room))
     return "\n".join(wrap(words, room, break_on_hyphens=False)).replace(GLUE, " ")
 
 
 def _pieces(word: str, room: int) -> list[str]:
-    """Gives a word in pieces that fit: whole where it can be, else broken after a hyphen, a dot or a slash."""
-    found = []
+    """Split a word that does not fit, preferably after a hyphen, slash, dot or underscore."""
+    pieces = []
     while len(word) > room:
-        at = max(word.rfind(mark, 0, room) for mark in "-/._") + 1
-        found.append(word[: at or room])
-        word = word[at or room :]
-    return [*found, word]
+        split_at = max(word.rfind(separator, 0, room) for separator in "-/._") + 1
+        pieces.append(word[: split_at or room])
+        word = word[split_at or room :]
+    return [*pieces, word]
 
 
 def _words(text: str) -> list[str]:
@@ -100,61 +106,60 @@ def _words(text: str) -> list[str]:
 
 
 def _widths(columns: Sequence[Sequence[str]], room: int) -> list[int] | None:
-    """Gives widths at which no word is broken, the widest columns narrowed first; None where there are none such."""
+    """Return column widths that fit `max_width`, splitting only very long words, or None if impossible."""
     room -= GAP * (len(columns) - 1)
-    full = [max(map(len, cells)) for cells in columns]
-    if sum(full) <= room:
-        return full
+    full_widths = [max(map(len, cells)) for cells in columns]
+    if sum(full_widths) <= room:
+        return full_widths
     longest = [max(len(word) for cell in cells for word in _words(cell)) for cells in columns]
-    # What a row is called is kept in one piece, so that it can be read and searched for.
+    # Keep row names on one line so that they can be read and searched for.
     if max(len(cell) for cell in columns[0][1:] or [""]) <= NAME_WIDTH:
-        longest[0] = full[0]
-    least = next(
-        (
-            kept
-            for most in (2 * NAME_WIDTH, NAME_WIDTH, NAME_WIDTH * 2 // 3)
-            if sum(kept := [min(most, word) for word in longest]) <= room
-        ),
-        None,
-    )
-    if least is None:
-        return None
-    return _widened(columns, least, full, room)
+        longest[0] = full_widths[0]
+    for word_limit in (2 * NAME_WIDTH, NAME_WIDTH, NAME_WIDTH * 2 // 3):
+        min_widths = [min(word_limit, length) for length in longest]
+        if sum(min_widths) <= room:
+            return _widened(columns, min_widths, full_widths, room)
+    return None
 
 
 def _widened(
     columns: Sequence[Sequence[str]], least: Sequence[int], full: Sequence[int], room: int
 ) -> list[int]:
-    """Gives the room that is left to the columns that lose most lines by it, for each character."""
+    """Greedily widen the columns that save the most lines per added character."""
     lengths = [Counter(tuple(map(len, _words(cell))) for cell in cells) for cells in columns]
 
     @cache
-    def lines(column: int, wide: int) -> int:
+    def count_column_lines(column: int, wide: int) -> int:
         return sum(count * _lines(words, wide) for words, count in lengths[column].items())
 
-    found = list(least)
+    widths = list(least)
     while True:
-        spare = room - sum(found)
+        spare = room - sum(widths)
         gains = [
-            ((lines(k, wide) - lines(k, wide + more)) / more, k, more)
-            for k, wide in enumerate(found)
-            for more in range(1, min(spare, full[k] - wide) + 1)
+            (
+                (count_column_lines(index, column_width) - count_column_lines(index, column_width + extra))
+                / extra,
+                index,
+                extra,
+            )
+            for index, column_width in enumerate(widths)
+            for extra in range(1, min(spare, full[index] - column_width) + 1)
         ]
-        gain, column, more = max(gains, default=(0.0, 0, 0))
+        gain, column, extra = max(gains, default=(0.0, 0, 0))
         if gain <= 0:
-            return found
-        found[column] += more
+            return widths
+        widths[column] += extra
 
 
 def _lines(words: Sequence[int], room: int) -> int:
-    """Gives the lines that words of so many characters take."""
+    """Return the number of lines needed for words of the given lengths."""
     count = 1
     used = 0
-    for word in words:
-        if used and used + 1 + word > room:
+    for length in words:
+        if used and used + 1 + length > room:
             count = count + 1
             used = 0
-        used += word + (1 if used else 0)
+        used += length + (1 if used else 0)
         count = count + (used - 1) // room
         used = (used - 1) % room + 1
     return count

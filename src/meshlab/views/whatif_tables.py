@@ -1,4 +1,4 @@
-"""The answers of the what-if panel as HTML: the sentence first, then a table with bars for each question."""
+"""HTML for what-if results: a summary followed by capacity, latency, downtime and cost tables."""
 
 from __future__ import annotations
 
@@ -40,44 +40,48 @@ _GRAVEST_FIRST = (BAD, LOOK, GOOD)
 
 
 def words(now: QuickAnswer) -> str:
-    """Gives the answers in a few sentences, what is graver first: the sign before them is that of the first."""
-    told = sorted(statements(now), key=lambda one: _GRAVEST_FIRST.index(one[0]))
-    return ". ".join(text for _, text in told) + "."
+    """Summarise the results in a few sentences, most severe first."""
+    ordered = sorted(statements(now), key=lambda statement: _GRAVEST_FIRST.index(statement[0]))
+    return ". ".join(text for _, text in ordered) + "."
 
 
 def mark(now: QuickAnswer) -> str:
-    """Gives a shape for how it stands: ● all well, ▲ to be looked at, ✖ does not do."""
-    return min((sign for sign, _ in statements(now)), key=_GRAVEST_FIRST.index)
+    """Return the symbol of the most severe result: ● good, ▲ warning or ✖ bad."""
+    return min((symbol for symbol, _ in statements(now)), key=_GRAVEST_FIRST.index)
 
 
 def statements(now: QuickAnswer) -> list[tuple[str, str]]:
-    """Gives each answer as a sentence with the sign of how it stands."""
-    said = room(now.fits, now.resources)
-    told = [(GOOD, "All workloads fit today")]
-    if said.short:
-        told = [(BAD, "Insufficient capacity: " + "; ".join(said.short))]
-    elif said.unknown:
-        told = []
+    """Return a (status symbol, sentence) pair for each result."""
+    capacity = room(now.fits, now.resources)
+    results = [(GOOD, "All workloads fit today")]
+    if capacity.short:
+        results = [(BAD, "Insufficient capacity: " + "; ".join(capacity.short))]
+    elif capacity.unknown:
+        results = []
     if now.first is not None:
-        told.append(_used_up(now, now.first))
-    stuck = [f"{one.request} saturates ({one.saturated})" for one in now.requests if one.saturated]
-    if stuck:
-        told.append((BAD, "Overloaded: " + "; ".join(stuck)))
+        results.append(_used_up(now, now.first))
+    saturated = [
+        f"{latency.request} saturates ({latency.saturated})" for latency in now.requests if latency.saturated
+    ]
+    if saturated:
+        results.append((BAD, "Overloaded: " + "; ".join(saturated)))
     elif now.requests:
-        slow = max(
-            (one for one in now.requests if one.request != "kubectl-omni"),
-            key=lambda one: one.p99.value,
+        slowest = max(
+            (latency for latency in now.requests if latency.request != "kubectl-omni"),
+            key=lambda latency: latency.p99.value,
             default=now.requests[0],
         )
-        told.append((GOOD, f"Slowest request: {slow.request}, p99 {milliseconds(slow.p99.value)}"))
+        results.append((GOOD, f"Slowest request: {slowest.request}, p99 {milliseconds(slowest.p99.value)}"))
     price = f"Monthly cost: {least(now.total)} USD"
     if now.total.missing:
-        told.append((LOOK, f"{price}. Excludes: {'; '.join(now.total.missing)}"))
+        results.append((LOOK, f"{price}. Excludes: {'; '.join(now.total.missing)}"))
     else:
-        told.append((GOOD, price))
-    if said.unknown and not said.short:  # after the known problems of the same severity
-        told.append((LOOK, "Workloads with known requirements fit. Unknown: " + "; ".join(said.unknown)))
-    return told
+        results.append((GOOD, price))
+    if capacity.unknown and not capacity.short:  # after the known problems of the same severity
+        results.append(
+            (LOOK, "Workloads with known requirements fit. Unknown: " + "; ".join(capacity.unknown))
+        )
+    return results
 
 
 def _used_up(now: QuickAnswer, first: Resource) -> tuple[str, str]:
@@ -88,17 +92,17 @@ def _used_up(now: QuickAnswer, first: Resource) -> tuple[str, str]:
     likely = max(now.resources, key=lambda other: other.within_horizon)
     if likely.within_horizon > max(first.within_horizon, LIKELY):
         text += f" ({likely.subject}'s {likely.resource}: {share(likely.within_horizon)})"
-    sign = BAD if likely.within_horizon > 0.5 else LOOK if likely.within_horizon > LIKELY else GOOD
-    return sign, text
+    if likely.within_horizon > 0.5:
+        return BAD, text
+    if likely.within_horizon > LIKELY:
+        return LOOK, text
+    return GOOD, text
 
 
 def answer_html(now: QuickAnswer, base: QuickAnswer, *, bars: bool = True) -> str:
-    """Gives the answers, each beside what it was before the change where that differs.
+    """Render the results as HTML, showing the baseline wherever it differs.
 
-    Parameters
-    ----------
-    bars
-        Whether intervals are drawn; a notebook that is not trusted shows no drawings, and would show gaps.
+    Pass ``bars=False`` for untrusted notebooks, which strip inline SVG and would show gaps.
     """
     tables = sections(now, base, bars=bars).values()
     cells = "".join(f'<div style="margin:0 28px 12px 0">{table}</div>' for table in tables if table)
@@ -111,7 +115,7 @@ def answer_html(now: QuickAnswer, base: QuickAnswer, *, bars: bool = True) -> st
 
 
 def sections(now: QuickAnswer, base: QuickAnswer, *, bars: bool = True) -> dict[str, str]:
-    """Gives the table of each question by its name; arguments as in `answer_html`."""
+    """Return the HTML tables by section name. See `render_answer` for the arguments."""
     return {
         "room": _room(now, base, bars),
         "requests": _latency(now, base, bars),
@@ -123,45 +127,63 @@ def sections(now: QuickAnswer, base: QuickAnswer, *, bars: bool = True) -> dict[
 def _room(now: QuickAnswer, base: QuickAnswer, bars: bool) -> str:
     if not now.resources:
         return ""
-    before = {(one.subject, one.resource): one for one in base.resources}
-    ends = (0.0, MOST_YEARS)
+    before = {(resource.subject, resource.resource): resource for resource in base.resources}
+    axis_range = (0.0, MOST_YEARS)
     horizon = now.horizon / 86_400 / DAYS
     rows: list[tuple[str | Cell, ...]] = []
-    for one in now.resources[:_ROWS]:
-        was = before.get((one.subject, one.resource))
+    for resource in now.resources[:_ROWS]:
+        previous = before.get((resource.subject, resource.resource))
         bar = interval_bar(
-            *(value / DAYS for value in (one.days_left.low, one.days_left.mid, one.days_left.high)),
-            ends=ends,
+            *(
+                value / DAYS
+                for value in (resource.days_left.low, resource.days_left.mid, resource.days_left.high)
+            ),
+            ends=axis_range,
             mark=horizon,
-            before=was.days_left.mid / DAYS if was else None,
-            said=f"runs out in {years(one.days_left.mid)}",
+            before=previous.days_left.mid / DAYS if previous else None,
+            said=f"runs out in {years(resource.days_left.mid)}",
         )
-        left = years(one.days_left.mid) if one.fits else "does not fit"
-        rows.append((f"{one.subject}, {one.resource}", left, *_drawn(bar, bars), share(one.within_horizon)))
-    heads = [
+        time_left = years(resource.days_left.mid) if resource.fits else "does not fit"
+        rows.append(
+            (
+                f"{resource.subject}, {resource.resource}",
+                time_left,
+                *_drawn(bar, bars),
+                share(resource.within_horizon),
+            )
+        )
+    headings = [
         "resource",
         "runs out in",
         *([f"0 to {MOST_YEARS:.0f} years"] if bars else []),
         f"risk within {span(now.horizon)}",
     ]
-    return html_table("meshlab-room", "Time until resources run out", heads, rows)
+    return html_table("meshlab-room", "Time until resources run out", headings, rows)
 
 
 def _latency(now: QuickAnswer, base: QuickAnswer, bars: bool) -> str:
     if not now.requests:
         return ""
-    before = {one.request: one for one in base.requests}
+    before = {latency.request: latency for latency in base.requests}
     rows: list[tuple[str | Cell, ...]] = []
-    for one in now.requests:
-        bar = _drawn(_request_bar(one, before.get(one.request)), bars)
-        cause = f"✖ {one.saturated} saturated" if one.saturated else one.dominant
-        rows.append((one.request, milliseconds(one.p50.value), milliseconds(one.p99.value), *bar, cause))
-    heads = ["request", "p50", "p99", *(["p50 to p99: 1 to 1,000 ms"] if bars else []), "largest contributor"]
-    return html_table("meshlab-requests", "Request latency", heads, rows)
+    for latency in now.requests:
+        bar = _drawn(_request_bar(latency, before.get(latency.request)), bars)
+        cause = f"✖ {latency.saturated} saturated" if latency.saturated else latency.dominant
+        rows.append(
+            (latency.request, milliseconds(latency.p50.value), milliseconds(latency.p99.value), *bar, cause)
+        )
+    headings = [
+        "request",
+        "p50",
+        "p99",
+        *(["p50 to p99: 1 to 1,000 ms"] if bars else []),
+        "largest contributor",
+    ]
+    return html_table("meshlab-requests", "Request latency", headings, rows)
 
 
 def _request_bar(one: Latency, was: Latency | None) -> str:
-    low, mid, high = (1000 * q.value for q in (one.p50, one.p50, one.p99))
+    low, mid, high = (1000 * quantile.value for quantile in (one.p50, one.p50, one.p99))
     return interval_bar(
         low,
         mid,
@@ -175,28 +197,30 @@ def _request_bar(one: Latency, was: Latency | None) -> str:
 
 def _availability(now: QuickAnswer, base: QuickAnswer, bars: bool) -> str:
     rows: list[tuple[str | Cell, ...]] = []
-    for name, one in now.services.items():
-        was = base.services.get(name)
-        low, high = (bound * MINUTES_PER_YEAR for bound in one.interval)
+    for name, service in now.services.items():
+        previous = base.services.get(name)
+        low, high = (bound * MINUTES_PER_YEAR for bound in service.interval)
         bar = interval_bar(
             low,
-            one.downtime_minutes_per_year,
+            service.downtime_minutes_per_year,
             high,
             ends=(0.1, 1000.0),
             logarithmic=True,
-            before=was.downtime_minutes_per_year if was else None,
-            said=f"down {minutes(one.downtime_minutes_per_year)} minutes per year",
+            before=previous.downtime_minutes_per_year if previous else None,
+            said=f"down {minutes(service.downtime_minutes_per_year)} minutes per year",
         )
-        by = " and ".join(one.cut_sets[0].events) if one.cut_sets else ""
-        told = minutes_between(low, one.downtime_minutes_per_year, high)
-        rows.append((name, told, *_drawn(bar, bars), by))
-    heads = ["service", "downtime per year", *(["0.1 to 1,000 min"] if bars else []), "main cause"]
-    return html_table("meshlab-downtime", "Expected downtime", heads, rows) if rows else ""
+        main_cause = " and ".join(service.cut_sets[0].events) if service.cut_sets else ""
+        downtime = minutes_between(low, service.downtime_minutes_per_year, high)
+        rows.append((name, downtime, *_drawn(bar, bars), main_cause))
+    headings = ["service", "downtime per year", *(["0.1 to 1,000 min"] if bars else []), "main cause"]
+    return html_table("meshlab-downtime", "Expected downtime", headings, rows) if rows else ""
 
 
 def _money(now: QuickAnswer, base: QuickAnswer) -> str:
-    more = now.total.monthly.mid - base.total.monthly.mid
-    change = f"{'+' if more > 0 else '−'}{money(abs(more))}" if abs(more) >= 0.5 else "unchanged"
+    difference = now.total.monthly.mid - base.total.monthly.mid
+    change = (
+        f"{'+' if difference > 0 else '−'}{money(abs(difference))}" if abs(difference) >= 0.5 else "unchanged"
+    )
     rows = [("total", least(now.total), change)]
     return html_table("meshlab-cost", "Monthly cost", ["item", "USD", "change"], rows)
 

@@ -1,4 +1,4 @@
-"""A design as one page that anybody can open: what may fail, how long it lasts, what it costs."""
+"""A standalone HTML page for exploring a design's fault tolerance, capacity and cost. Start with `page`."""
 
 from __future__ import annotations
 

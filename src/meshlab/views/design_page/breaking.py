@@ -1,4 +1,4 @@
-"""What a page needs to say which services outlast which losses: the parts, and each service's formula."""
+"""Export of components and availability formulas, which the design page uses to evaluate failures."""
 
 from __future__ import annotations
 
@@ -11,9 +11,10 @@ from meshlab.model.units import size
 
 
 def breaking(topology: Topology) -> dict[str, Any]:
-    """Gives the parts that can be taken away and the formulas of the services over them, as JSON data.
+    """Return the components that can fail and each service's availability formula, as JSON data.
 
-    A formula is the name of a part that works, or ``[k, formula, …]``: at least k of them hold.
+    A formula is either a component name, true if that component is up, or ``[k, formula, …]``, true if at least
+    k subformulas are.
     """
     formulas = structure(topology)
     services = {name: formulas[name] for name in topology.service_names}
@@ -39,16 +40,20 @@ _KINDS = {"aws-region": "AWS region", "cloud": "cloud region", "datacentre": "da
 
 
 def _machine(topology: Topology, machine: Machine) -> dict[str, Any]:
-    runs = [g.name for g in topology.raft_groups if machine.name in g.voters]
-    runs += [w.name for w in topology.workloads if machine.name in w.machines and not w.group]
-    sized = f"{machine.cores} cores" if machine.cores else ""
-    about = (machine.instance_type or sized, size(machine.memory) if machine.memory else "")
+    services = [group.name for group in topology.raft_groups if machine.name in group.voters]
+    services += [
+        workload.name
+        for workload in topology.workloads
+        if machine.name in workload.machines and not workload.group
+    ]
+    cores = f"{machine.cores} cores" if machine.cores else ""
+    hardware = (machine.instance_type or cores, size(machine.memory) if machine.memory else "")
     return {
         "name": machine.name,
         "site": machine.site,
         "zone": machine.zone,
-        "about": " · ".join(filter(None, about)),
-        "runs": runs,
+        "about": " · ".join(filter(None, hardware)),
+        "runs": services,
     }
 
 

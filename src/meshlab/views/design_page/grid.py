@@ -1,4 +1,4 @@
-"""The answers of the what-if models at the points of a grid, each written once where it is the same."""
+"""Precomputed what-if results for every slider position of the design page."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ AXES: dict[str, tuple[float, ...]] = {
     "distance": (1, 2, 5),
     "workers": (0, 1, 2),
 }
-"""The points of each number that can be turned; the design as it is lies on one of them."""
+"""The values of each slider, including the baseline value."""
 AS_IT_IS = {"growth": 1, "months": 24, "load": 0, "distance": 1, "workers": 0}
 DEPENDS: dict[str, tuple[str, ...]] = {
     "room": ("workers", "growth", "months"),
@@ -28,38 +28,38 @@ DEPENDS: dict[str, tuple[str, ...]] = {
     "downtime": ("workers",),
     "cost": ("workers",),
 }
-"""What each answer depends on: all others of its points are the same."""
+"""The sliders that affect each section. Only their combinations are computed."""
 
 
 def grid(
     topology: Topology, *, seed: int = 0, worlds: int = WORLDS, progress: Progress | None = None
 ) -> dict[str, Any]:
-    """Gives each answer's HTML by the places of what it depends on: ``{"room": {"0,1,1": "<table…"}}``.
+    """Return each section's HTML keyed by slider indices: ``{"room": {"0,1,1": "<table…"}}``.
 
     Parameters
     ----------
-    worlds, seed
-        As in the capacity plan: the same seed gives the same bits.
+    samples, seed
+        Monte Carlo settings, as in the capacity plan. The same seed produces identical results.
     progress
-        Called before each point with how many are done, how many there are, and which comes next.
+        Called before each grid point with the completed count, the total and the section name.
     """
-    quick = Quick(topology, seed=seed, worlds=worlds)
-    base = quick(Change(), AS_IT_IS["months"] * MONTH)
+    evaluate = Quick(topology, seed=seed, worlds=worlds)
+    base = evaluate(Change(), AS_IT_IS["months"] * MONTH)
     points = list(_points())
-    found: dict[str, dict[str, str]] = {name: {} for name in DEPENDS}
-    for done, (name, places) in enumerate(points):
+    tables: dict[str, dict[str, str]] = {name: {} for name in DEPENDS}
+    for done, (name, indices) in enumerate(points):
         if progress:
             progress(done, len(points), "capacity" if name == "room" else name)
-        at = AS_IT_IS | {axis: AXES[axis][place] for axis, place in places.items()}
-        change = Change(at["growth"], at["load"], at["distance"], int(at["workers"]))
-        answer = quick(change, at["months"] * MONTH)
-        found[name][",".join(str(places[axis]) for axis in DEPENDS[name])] = sections(answer, base)[name]
+        values = AS_IT_IS | {axis: AXES[axis][index] for axis, index in indices.items()}
+        change = Change(values["growth"], values["load"], values["distance"], int(values["workers"]))
+        answer = evaluate(change, values["months"] * MONTH)
+        tables[name][",".join(str(indices[axis]) for axis in DEPENDS[name])] = sections(answer, base)[name]
     if progress:
         progress(len(points), len(points), "")
-    return found
+    return tables
 
 
 def _points() -> Iterator[tuple[str, dict[str, int]]]:
     for name, axes in DEPENDS.items():
-        for places in product(*(range(len(AXES[axis])) for axis in axes)):
-            yield name, dict(zip(axes, places, strict=True))
+        for indices in product(*(range(len(AXES[axis])) for axis in axes)):
+            yield name, dict(zip(axes, indices, strict=True))

@@ -1,115 +1,127 @@
+// Design page: evaluates service availability for the selected failures and shows precomputed what-if results.
 const data = JSON.parse(document.getElementById("data").textContent);
-const world = data.breaking;
+const model = data.breaking;
 const down = new Set();
 
-// A formula is a part's name, or [k, formula, ...]: at least k of them hold.
-function holds(formula, lost) {
-  if (typeof formula === "string") return !lost.has(formula);
-  let open = formula[0];
-  for (let i = 1; i < formula.length && open > 0; i += 1) if (holds(formula[i], lost)) open -= 1;
-  return open <= 0;
+// A formula is a component name, or [k, formula, ...], which is true if at least k subformulas are.
+function isAvailable(formula, failed) {
+  if (typeof formula === "string") return !failed.has(formula);
+  let needed = formula[0];
+  for (let i = 1; i < formula.length && needed > 0; i += 1) if (isAvailable(formula[i], failed)) needed -= 1;
+  return needed <= 0;
 }
 
-function parts() {
-  const places = world.sites.flatMap((site) => [site.name, ...site.zones]);
-  return [...world.machines.map((machine) => machine.name), ...places, ...world.others];
+function listComponents() {
+  const locations = model.sites.flatMap((site) => [site.name, ...site.zones]);
+  return [...model.machines.map((machine) => machine.name), ...locations, ...model.others];
 }
 
-// What would end a service next, one part at a time.
-function nextLosses(formula) {
-  return parts().filter((part) => {
-    if (down.has(part)) return false;
-    down.add(part);
-    const ends = !holds(formula, down);
-    down.delete(part);
-    return ends;
+function findSinglePointsOfFailure(formula) {
+  return listComponents().filter((component) => {
+    if (down.has(component)) return false;
+    down.add(component);
+    const causesOutage = !isAvailable(formula, down);
+    down.delete(component);
+    return causesOutage;
   });
 }
 
 function element(tag, attributes, ...children) {
-  const made = document.createElement(tag);
-  for (const [name, value] of Object.entries(attributes)) made.setAttribute(name, value);
-  made.append(...children);
-  return made;
+  const node = document.createElement(tag);
+  for (const [name, value] of Object.entries(attributes)) node.setAttribute(name, value);
+  node.append(...children);
+  return node;
 }
 
-function toggle(name, ...more) {
+function createToggle(name, ...details) {
   const button = element("button", { type: "button", class: "part", "data-part": name, "aria-pressed": "false" });
-  button.append(element("strong", {}, name), ...more);
+  button.append(element("strong", {}, name), ...details);
   button.addEventListener("click", () => {
     if (!down.delete(name)) down.add(name);
-    verdict();
+    updateAvailability();
   });
   return button;
 }
 
-function machines(site, zone) {
-  const here = world.machines.filter((machine) => machine.site === site && machine.zone === zone);
-  const cards = here.map((machine) =>
-    toggle(machine.name, element("span", {}, machine.about), element("span", {}, machine.runs.join(", "))),
+function createMachineCards(site, zone) {
+  const machines = model.machines.filter((machine) => machine.site === site && machine.zone === zone);
+  const cards = machines.map((machine) =>
+    createToggle(machine.name, element("span", {}, machine.about), element("span", {}, machine.runs.join(", "))),
   );
   return element("div", { class: "cards" }, ...cards);
 }
 
-function map() {
-  const sites = world.sites.map((site) => {
-    const zones = site.zones.map((zone) => element("div", { class: "zone" }, toggle(zone), machines(site.name, zone)));
-    return element("div", { class: "site" }, toggle(site.name, element("span", {}, site.about)), ...zones, machines(site.name, ""));
+function renderTopology() {
+  const sites = model.sites.map((site) => {
+    const zones = site.zones.map((zone) =>
+      element("div", { class: "zone" }, createToggle(zone), createMachineCards(site.name, zone)),
+    );
+    const toggle = createToggle(site.name, element("span", {}, site.about));
+    return element("div", { class: "site" }, toggle, ...zones, createMachineCards(site.name, ""));
   });
-  const others = element("div", { class: "cards" }, ...world.others.map((name) => toggle(name)));
-  document.getElementById("map").replaceChildren(...sites, element("div", { class: "site" }, element("em", {}, "links and shared dependencies"), others));
+  const others = element("div", { class: "cards" }, ...model.others.map((name) => createToggle(name)));
+  const shared = element("div", { class: "site" }, element("em", {}, "links and shared dependencies"), others);
+  document.getElementById("map").replaceChildren(...sites, shared);
 }
 
-function list(names) {
+function formatNames(names) {
   return names.length > 6 ? `${names.slice(0, 5).join(", ")} and ${names.length - 5} more` : names.join(", ");
 }
 
-function verdict() {
-  const lostPlaces = new Set(down);
-  for (const site of world.sites) if (down.has(site.name)) site.zones.forEach((zone) => lostPlaces.add(zone));
-  for (const button of document.querySelectorAll(".part")) {
-    const name = button.dataset.part;
-    const machine = world.machines.find((one) => one.name === name);
-    const within = machine && (lostPlaces.has(machine.zone) || lostPlaces.has(machine.site));
-    button.setAttribute("aria-pressed", String(down.has(name)));
-    button.classList.toggle("gone", Boolean(within) || (lostPlaces.has(name) && !down.has(name)));
-  }
-  const rows = Object.entries(world.services).map(([name, formula]) => {
-    const works = holds(formula, down);
-    const next = works ? nextLosses(formula) : [];
-    const state = works ? (next.length ? "▲ available" : "● available") : "✖ unavailable";
-    const more = works ? (next.length ? `single points of failure: ${list(next)}` : "survives any one more failure") : "";
-    return { name, works, row: element("tr", { class: works ? "" : "bad" }, element("th", { scope: "row" }, name), element("td", {}, state), element("td", {}, more)) };
-  });
-  document.querySelector("#services tbody").replaceChildren(...rows.map((one) => one.row));
-  const lost = rows.filter((one) => !one.works).map((one) => one.name);
-  const what = down.size ? `Without ${list([...down])}` : "With nothing down";
-  document.getElementById("verdict").textContent = `${what}: ${lost.length ? `✖ ${list(lost)} ${lost.length > 1 ? "are" : "is"} unavailable` : "● all services are available"}.`;
+// Return the state and fault tolerance labels of an available service.
+function describeTolerance(formula) {
+  const critical = findSinglePointsOfFailure(formula);
+  if (critical.length) return ["▲ available", `single points of failure: ${formatNames(critical)}`];
+  return ["● available", "survives any one more failure"];
 }
 
-function turned() {
-  const places = {};
+function updateAvailability() {
+  const failed = new Set(down);
+  for (const site of model.sites) if (down.has(site.name)) site.zones.forEach((zone) => failed.add(zone));
+  for (const button of document.querySelectorAll(".part")) {
+    const name = button.dataset.part;
+    const machine = model.machines.find((candidate) => candidate.name === name);
+    const locationFailed = machine && (failed.has(machine.zone) || failed.has(machine.site));
+    button.setAttribute("aria-pressed", String(down.has(name)));
+    button.classList.toggle("gone", Boolean(locationFailed) || (failed.has(name) && !down.has(name)));
+  }
+  const services = Object.entries(model.services).map(([name, formula]) => {
+    const available = isAvailable(formula, down);
+    const [state, tolerance] = available ? describeTolerance(formula) : ["✖ unavailable", ""];
+    const cells = [element("th", { scope: "row" }, name), element("td", {}, state), element("td", {}, tolerance)];
+    return { name, available, row: element("tr", { class: available ? "" : "bad" }, ...cells) };
+  });
+  document.querySelector("#services tbody").replaceChildren(...services.map((service) => service.row));
+  const lost = services.filter((service) => !service.available).map((service) => service.name);
+  const scenario = down.size ? `Without ${formatNames([...down])}` : "With nothing down";
+  const verb = lost.length > 1 ? "are" : "is";
+  const outcome = lost.length ? `✖ ${formatNames(lost)} ${verb} unavailable` : "● all services are available";
+  document.getElementById("verdict").textContent = `${scenario}: ${outcome}.`;
+}
+
+function updateWhatIfResults() {
+  const indices = {};
   for (const axis of Object.keys(data.axes)) {
     const slider = document.getElementById(axis);
-    places[axis] = Number(slider.value);
-    const value = data.axes[axis][places[axis]];
+    indices[axis] = Number(slider.value);
+    const value = data.axes[axis][indices[axis]];
     document.getElementById(`${axis}-now`).textContent = value;
     slider.setAttribute("aria-valuetext", value);
   }
   for (const [name, axes] of Object.entries(data.depends)) {
-    document.getElementById(name).innerHTML = data.grid[name][axes.map((axis) => places[axis]).join(",")];
+    document.getElementById(name).innerHTML = data.grid[name][axes.map((axis) => indices[axis]).join(",")];
   }
 }
 
-map();
-verdict();
+renderTopology();
+updateAvailability();
 document.getElementById("back").addEventListener("click", () => {
   down.clear();
-  verdict();
+  updateAvailability();
 });
-for (const [axis, place] of Object.entries(data.asItIs)) {
+for (const [axis, baselineIndex] of Object.entries(data.asItIs)) {
   const slider = document.getElementById(axis);
-  slider.value = place;
-  slider.addEventListener("input", turned);
+  slider.value = baselineIndex;
+  slider.addEventListener("input", updateWhatIfResults);
 }
-turned();
+updateWhatIfResults();

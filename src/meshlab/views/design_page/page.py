@@ -1,4 +1,4 @@
-"""The page itself: the parts to switch off, the numbers to turn, and the data beneath, in one file."""
+"""Rendering of the design page, with its controls and data, as a single HTML file."""
 
 from __future__ import annotations
 
@@ -22,14 +22,9 @@ _ANSWERS = {"downtime": "Availability", "room": "Capacity", "requests": "Latency
 def site_page(
     topology: Topology, design: str, *, seed: int = 0, worlds: int = WORLDS, progress: Progress | None = None
 ) -> str:
-    """Gives a design's page, which needs nothing else and asks nobody for anything.
+    """Return a self-contained design page that makes no network requests.
 
-    Parameters
-    ----------
-    design
-        What the page calls the design: the name of its file.
-    seed, worlds, progress
-        As in `grid`.
+    `design` is the file name to display. The keyword arguments are passed to `compute_grid`.
     """
     data = {
         "breaking": breaking(topology),

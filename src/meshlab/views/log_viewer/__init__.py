@@ -1,1 +1,1 @@
-"""All lines of an incident on one clock, to look at closely: a part of its page, with a script of its own."""
+"""The interactive log viewer in an incident report, with all lines on a common clock. Start with `viewer`."""

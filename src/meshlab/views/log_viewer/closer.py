@@ -1,4 +1,4 @@
-"""What the script beside it works on: the data, and the controls that everybody can reach by keyboard."""
+"""Markup and script of the keyboard-accessible log viewer."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from meshlab.reporting.html import asset, render
 
 
 def closer(lines: Mapping[str, Any]) -> str:
-    """Gives the markup; `lines` is what `meshlab.incident.report.lines.lines` gives, and must not be empty."""
-    return render("views/log_viewer/closer.html", lines=lines)
+    """Return the viewer's HTML. `lines` is the incident report's log data and must not be empty."""
+    return render("views/log_viewer/viewer.html", lines=lines)
 
 
 def script() -> str:
-    """Gives the script, the same for every page."""
-    return asset("views/log_viewer/closer.js")
+    """Return the viewer's JavaScript, which is the same for every page."""
+    return asset("views/log_viewer/viewer.js")

@@ -1,4 +1,4 @@
-"""Panels of the notebooks (ipywidgets), one file each."""
+"""Interactive notebook panels built on ipywidgets. Start with the base class in `components.panel`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The break panel: watch the embedded cluster, let something fail, and keep what was seen as an incident."""
+"""A panel that injects a fault into the emulated cluster and records the resulting incident."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from meshlab.live.target import Target
 
 CALM_S, WATCHED_S = 10.0, 75.0
-"""Seconds watched before the fault, and in all."""
+"""Recording time before the fault, and in total."""
 
 
 class BreakPanel(Panel):
@@ -85,17 +85,17 @@ class BreakPanel(Panel):
         return not self.watching and (self.folder / ABOUT).exists()
 
     def _folders(self) -> list[Path]:
-        """The folders that incidents were begun in, oldest first."""
-        found = []
+        """Return the recording directories, including unfinished ones, oldest first."""
+        folders = []
         path = self._first
         while path.exists():
-            found.append(path)
-            path = self._first.with_name(f"{self._first.name}-{len(found) + 1}")
-        return found
+            folders.append(path)
+            path = self._first.with_name(f"{self._first.name}-{len(folders) + 1}")
+        return folders
 
     def _next(self) -> Path:
-        begun = len(self._folders())
-        return self._first.with_name(f"{self._first.name}-{begun + 1}") if begun else self._first
+        count = len(self._folders())
+        return self._first.with_name(f"{self._first.name}-{count + 1}") if count else self._first
 
     @in_turn
     def start(self) -> None:
@@ -105,11 +105,11 @@ class BreakPanel(Panel):
         self._error = self._said = ""
         self._now = 0.0
         self._dealt = False
-        work = threading.Thread(
+        worker = threading.Thread(
             target=self._watch, args=(self._next(), self.blow), name="meshlab-break-panel", daemon=True
         )
-        self._worker = work
-        work.start()
+        self._worker = worker
+        worker.start()
 
     def record(self, progress: Callable[[int, int], None] | None = None) -> Path:
         """Record a new incident in the calling thread and return its folder.
@@ -144,8 +144,8 @@ class BreakPanel(Panel):
 
     @property
     def _seals(self) -> bool:
-        vaults = [w for w in self.topology.workloads if w.role == "vault"]
-        return any(w.seal == "shamir" and self.victim in w.machines for w in vaults)
+        vaults = [workload for workload in self.topology.workloads if workload.role == "vault"]
+        return any(workload.seal == "shamir" and self.victim in workload.machines for workload in vaults)
 
     def result(self) -> Path:
         """Return the recording's directory. With ``MESHLAB_APPROVE`` set, record the incident first.
@@ -162,8 +162,10 @@ class BreakPanel(Panel):
         if self._error:
             raise MeshlabError(self._error)
         if not self.recorded:
-            what = "wait for the recording" if self.watching else f"press `{self._words()}` in the panel"
-            raise NotYet(f"no incident recorded yet: {what}, then rerun from this cell")
+            instruction = (
+                "wait for the recording" if self.watching else f"press `{self._words()}` in the panel"
+            )
+            raise NotYet(f"no incident recorded yet: {instruction}, then rerun from this cell")
         return self.folder
 
     def _words(self) -> str:
@@ -202,9 +204,9 @@ class BreakPanel(Panel):
         if self._error:
             return f"✖ {self._error}"
         if self.watching:
-            part = self.blow.since if self._dealt else "no fault injected yet"
-            silent = f"; unresponsive: {self._silent}" if self._silent else ""
-            return f"▶ recording, {self._now:.0f} of {self.seconds:.0f} s: {part}{silent}"
+            phase = self.blow.since if self._dealt else "no fault injected yet"
+            unresponsive = f"; unresponsive: {self._silent}" if self._silent else ""
+            return f"▶ recording, {self._now:.0f} of {self.seconds:.0f} s: {phase}{unresponsive}"
         if self.recorded:
             when = time.strftime("%H:%M", time.localtime((self.folder / ABOUT).stat().st_mtime))
             return (
@@ -219,28 +221,28 @@ class BreakPanel(Panel):
             return f"<p>○ {escape(self._words())}: no incident recorded yet</p>"
         from meshlab.views.plots.timeline import plot_timeline
 
-        seen = Timeline.from_dict(json.loads((self.folder / TIMELINE).read_text(encoding="utf-8")))
+        observed = Timeline.from_dict(json.loads((self.folder / TIMELINE).read_text(encoding="utf-8")))
         title = "Component states observed by external probes"
-        figure = plot_timeline(seen, topology=self.topology, title=title, zoom=True)
+        figure = plot_timeline(observed, topology=self.topology, title=title, zoom=True)
         lanes = picture_html(png(figure, dpi=100), "Timeline of observed states", width=1100)
         return f"<p>● {escape(self.blow.title)}: incident recorded</p>{lanes}"
 
     def _build(self) -> Sequence[widgets.Widget]:
         import ipywidgets as widgets
 
-        wide = widgets.Layout(width="auto")
+        auto_width = widgets.Layout(width="auto")
         self._choice = widgets.Dropdown(
-            options=[(blow.title, blow) for blow in self.blows],
+            options=[(fault.title, fault) for fault in self.blows],
             value=self.blow,
             description="fault",
-            layout=wide,
+            layout=auto_width,
         )
         self._choice.observe(lambda change: self._try(lambda: self._choose(change["new"])), names="value")
         self._button = widgets.Button(
-            description=self._words(), icon="bolt", button_style="danger", layout=wide
+            description=self._words(), icon="bolt", button_style="danger", layout=auto_width
         )
         heal = widgets.Button(
-            description="Heal", icon="medkit", tooltip="remove all injected faults", layout=wide
+            description="Heal", icon="medkit", tooltip="remove all injected faults", layout=auto_width
         )
         self._button.on_click(lambda _: self._try(self.start))
         heal.on_click(lambda _: self._try(self.heal))
@@ -274,8 +276,8 @@ class BreakPanel(Panel):
             f"record the emulated cluster for {self.seconds:.0f} s; after {self.calm:.0f} s {self.blow.title}"
         )
         self._bar.value = self.seconds if self.recorded else self._now
-        said = "<br>".join(escape(text) for text in (self.status(), self._said) if text)
-        put(self._status, status_html(said, bad=bool(self._error)))
+        markup = "<br>".join(escape(text) for text in (self.status(), self._said) if text)
+        put(self._status, status_html(markup, bad=bool(self._error)))
 
     def __repr__(self) -> str:
         return f"BreakPanel for {self.victim} of {self.topology.name}"

@@ -104,7 +104,7 @@ class BringUpPanel(Panel):
         self._lit: dict[str, State] = {}
         self._pictures: Later[dict[str, State], str] = Later(self._draw, self._show, self._turn)
         self._account: Later[Target, str] = Later(
-            lambda where: aws_account(self.plan, topology, where),
+            lambda destination: aws_account(self.plan, topology, destination),
             self._show_account,
             self._turn,
             lambda error: self._show_account(f"unknown ({type(error).__name__})"),
@@ -120,7 +120,11 @@ class BringUpPanel(Panel):
         """Return the latest completed run of a plan with the same name since the cluster was last destroyed."""
         prefix = f"{self.plan.purpose}-{self.plan.life}-"
         with self._workspace.open_journal() as journal:
-            done = [r.run for r in journal.runs() if r.outcome is Outcome.DONE and r.run.startswith(prefix)]
+            done = [
+                record.run
+                for record in journal.runs()
+                if record.outcome is Outcome.DONE and record.run.startswith(prefix)
+            ]
         for run in reversed(done):
             path = self._workspace.run(run).plan
             if path.exists() and Plan.load(path).name == self.plan.name:
@@ -232,19 +236,19 @@ class BringUpPanel(Panel):
                 self.resume()
             self._await(time.monotonic() + timeout_s)
             self._read()
-        then = "When the panel shows Done, run the cells from here on."
+        next_action = "When the panel shows Done, run the cells from here on."
         if self.run is None or self._now is None:
-            why = "Nothing has been applied yet:"
+            reason = "Nothing has been applied yet:"
             if self._drifted:
-                why = f"{since_then(self.plan)} Run all cells to check again, or"
+                reason = f"{since_then(self.plan)} Run all cells to check again, or"
             approval = f"type `{phrase(self.plan)}` in the panel and " if self.plan.changes else ""
-            raise NotYet(f"{why} {approval}press Next step or Run all. {then}")
+            raise NotYet(f"{reason} {approval}press Next step or Run all. {next_action}")
         if self._now.outcome is Outcome.DONE:
             return self.run
         headline = status_lines(self._now)[0]
         if self._now.outcome.final:
             raise MeshlabError(f"{headline}: {self._now.text}")
-        raise NotYet(f"The run is {headline.lower()}. {then}")
+        raise NotYet(f"The run is {headline.lower()}. {next_action}")
 
     def _await(self, deadline: float) -> None:
         run = self.run
@@ -302,7 +306,7 @@ class BringUpPanel(Panel):
         self._attach()
         if self.run is None:
             return
-        # State first: if it says that the run has ended, no record can be missed.
+        # Read the status first: if the run has finished by then, no record can be missed.
         self._now = self.run.standing()
         for record in self.run.records(self._records[-1].seq if self._records else 0):
             self._records.append(record)
@@ -355,9 +359,9 @@ class BringUpPanel(Panel):
 
     def widget(self) -> widgets.VBox:
         """Return the panel's widget, which follows the run from now on."""
-        shown = super().widget()
+        container = super().widget()
         self._follow()
-        return shown
+        return container
 
     def _build(self) -> Sequence[widgets.Widget]:
         import ipywidgets as widgets
@@ -366,9 +370,9 @@ class BringUpPanel(Panel):
         self._own_log, self._picture, self._destination = (widgets.HTML() for _ in range(3))
         self._show_account("checking …")
         self._account.ask(self.target)
-        wide = {"layout": {"width": "auto"}, "style": {"description_width": "initial"}}
-        self._bar = widgets.IntProgress(max=max(1, len(self.plan)), description="Progress", **wide)
-        self._typed = widgets.Text(description="Approval", continuous_update=True, **wide)
+        auto_width = {"layout": {"width": "auto"}, "style": {"description_width": "initial"}}
+        self._bar = widgets.IntProgress(max=max(1, len(self.plan)), description="Progress", **auto_width)
+        self._typed = widgets.Text(description="Approval", continuous_update=True, **auto_width)
         self._typed.observe(lambda _: self._refresh(), names="value")
         self._steps = StepList(
             titles=[[step.id, f"{n}. {step.title}"] for n, step in enumerate(self.plan, 1)],
@@ -377,7 +381,7 @@ class BringUpPanel(Panel):
             irreversible=[step.id for step in self.plan.changes if is_irreversible(self.plan, step)],
         )
         self._steps.observe(lambda _: self._show_selection(), names="chosen")
-        # Whatever can grow comes after the buttons, so that they never move under the pointer.
+        # Widgets that can grow come after the buttons, so that the buttons never move under the pointer.
         self._controls = widgets.VBox(
             [
                 self._destination,
@@ -397,31 +401,34 @@ class BringUpPanel(Panel):
     def _build_buttons(self) -> list[widgets.Button]:
         import ipywidgets as widgets
 
-        def button(text: str, tooltip: str, action: Callable[[], None], busy: str = "Starting") -> Any:
-            made = widgets.Button(description=text, tooltip=tooltip)
-            made.on_click(lambda _: self._click(made, action, busy))
-            return made
+        def make_button(text: str, tooltip: str, action: Callable[[], None], busy: str = "Starting") -> Any:
+            control = widgets.Button(description=text, tooltip=tooltip)
+            control.on_click(lambda _: self._click(control, action, busy))
+            return control
 
-        self._next = button(
+        self._next = make_button(
             "Next step", "Run one step, then pause", lambda: self._advance(Attached.step, step=True)
         )
-        self._run_to = button(
+        self._run_to = make_button(
             "Run to here", "Run up to and including the selected step", self._run_to_selection
         )
-        self._run_all = button(
+        self._run_all = make_button(
             "Run all",
             "Run the remaining steps, pausing before irreversible ones",
             lambda: self._advance(Attached.resume),
         )
-        self._pause = button("Pause", "Let running steps finish and start no more", self.pause, "Pausing")
-        self._abort = button("Abort", "Stop the runner now; nothing is rolled back", self.abort, "Stopping")
+        self._pause = make_button(
+            "Pause", "Let running steps finish and start no more", self.pause, "Pausing"
+        )
+        self._abort = make_button(
+            "Abort", "Stop the runner now; nothing is rolled back", self.abort, "Stopping"
+        )
         return [self._next, self._run_to, self._run_all, self._pause, self._abort]
 
     @in_turn
     def _click(self, button: widgets.Button, action: Callable[[], None], busy: str) -> None:
-        if (
-            button.disabled
-        ):  # the second half of a double click arrives before the browser disables the button
+        # The second half of a double click arrives before the browser disables the button.
+        if button.disabled:
             return
         self._message = f"▶ {busy} …"
         self._show_status()
@@ -441,14 +448,14 @@ class BringUpPanel(Panel):
         self._enable_buttons()
 
     def _approval_prompt(self) -> str:
-        words = f"<code>{escape(phrase(self.plan))}</code>"
+        phrase_html = f"<code>{escape(phrase(self.plan))}</code>"
         if not self.plan.changes:
             return "No approval is needed: the plan changes nothing."
         if self.run is not None:
-            return f"Approved: {words}"
+            return f"Approved: {phrase_html}"
         if split_phrase(self._typed.value)[0] == phrase(self.plan):
-            return f"✔ Ready to run: {words}"
-        return f"To approve this plan, type: {words}"
+            return f"✔ Ready to run: {phrase_html}"
+        return f"To approve this plan, type: {phrase_html}"
 
     @in_turn
     def _refresh(self) -> None:
@@ -485,7 +492,12 @@ class BringUpPanel(Panel):
     def _show_status(self) -> None:
         bad = self._message.startswith("✖") or self._state in FAILURES
         caution = self._now is not None and self._now.pause_reason == "irreversible"
-        role, style = ("alert", " bad") if bad else ("alert", " caution") if caution else ("status", "")
+        if bad:
+            role, style = "alert", " bad"
+        elif caution:
+            role, style = "alert", " caution"
+        else:
+            role, style = "status", ""
         text = "<br>".join(
             escape(line) for line in (*self._status_lines(), *self._message.splitlines()) if line
         )
@@ -495,7 +507,10 @@ class BringUpPanel(Panel):
                 f"<details><summary>Preflight warnings ({len(self._warnings)})</summary>{warnings}</details>"
             )
         put(self._status, f'<div role="{role}" class="meshlab-status{style}">{text}</div>')
-        self._bar.bar_style = "danger" if bad else "success" if self._state == "done" else "info"
+        if bad:
+            self._bar.bar_style = "danger"
+        else:
+            self._bar.bar_style = "success" if self._state == "done" else "info"
 
     def _enable_buttons(self) -> None:
         blocked = self._state in (*_ACTIVE, "done", "superseded")

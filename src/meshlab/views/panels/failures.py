@@ -1,6 +1,6 @@
-"""A panel of failure toggles: take a zone, a machine or a link away, and see the picture and the verdicts change.
+"""A panel for marking zones, machines and links as failed and viewing the effect on services.
 
-The verdicts come at once; the picture takes a moment and follows, grey until it is that of the verdicts.
+The table updates immediately. The diagram is greyed out while it redraws in the background.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ class FailurePanel(Panel):
 
     def _evaluate(self) -> dict[str, State]:
         pods = workload_states(self.topology, self._down, self._stopped) if self.topology.applications else ()
-        self._pods = {one.name: one for one in pods}
+        self._pods = {workload.name: workload for workload in pods}
         return standing_with_stopped(self.topology, self._down, self._stopped)
 
     def verdicts(self) -> list[tuple[str, State, str]]:
@@ -91,11 +91,11 @@ class FailurePanel(Panel):
 
     def _shortlist(self) -> list[tuple[str, State, str]]:
         rows = {row[0]: row for row in self.verdicts()}
-        harm = {name: self._pods[name].harm if name in self._pods else () for name in rows}
-        return [rows[name] for name in most_affected(self.topology, harm)]
+        impact = {name: self._pods[name].harm if name in self._pods else () for name in rows}
+        return [rows[name] for name in most_affected(self.topology, impact)]
 
     def _margin(self, name: str) -> str:
-        group = next((g for g in self.topology.raft_groups if g.name == name), None)
+        group = next((candidate for candidate in self.topology.raft_groups if candidate.name == name), None)
         if group is None:
             return str(self._pods.get(name, ""))
         up = self.voters_up(group)
@@ -113,7 +113,11 @@ class FailurePanel(Panel):
             for voter in group.voters
             if voter not in self._stopped.get(group.name, ())
         )
-        return tuple(m.name for m in machines if not {m.name, m.host, m.zone, m.site} & self._down)
+        return tuple(
+            machine.name
+            for machine in machines
+            if not {machine.name, machine.host, machine.zone, machine.site} & self._down
+        )
 
     def picture(self) -> bytes:
         """Return the topology diagram with current states as a PNG."""
@@ -128,8 +132,8 @@ class FailurePanel(Panel):
     def _draw(self, asked: tuple[dict[str, State], str]) -> str:
         from meshlab.views.topology.plot import plot_topology
 
-        states, said = asked
-        return sharp_html(plot_topology(self.topology, timeline_state=states, compact=True), said)
+        states, alt_text = asked
+        return sharp_html(plot_topology(self.topology, timeline_state=states, compact=True), alt_text)
 
     def _show(self, picture: str) -> None:
         self._image.value = picture
@@ -138,15 +142,17 @@ class FailurePanel(Panel):
     def words(self) -> str:
         """Summarise the service states in one sentence."""
         failed = ", ".join(self.down) or "nothing"
-        stands = ", ".join(f"{name} {MARKS[state]} {state.value}" for name, state, _ in self._shortlist())
-        return f"With {failed} down: {stands}"
+        service_states = ", ".join(
+            f"{name} {MARKS[state]} {state.value}" for name, state, _ in self._shortlist()
+        )
+        return f"With {failed} down: {service_states}"
 
     def _shown(self) -> dict[str, State]:
-        shown = dict(self.states)
+        states = dict(self.states)
         for name in self._down:
-            shown[name] = State.DOWN
-            shown.update({machine.name: State.DOWN for machine in self.topology.machines_in(name)})
-        return shown
+            states[name] = State.DOWN
+            states.update({machine.name: State.DOWN for machine in self.topology.machines_in(name)})
+        return states
 
     def table(self) -> str:
         """Return the service states as an HTML table."""
@@ -169,14 +175,18 @@ class FailurePanel(Panel):
 
     def toggles(self) -> dict[str, list[str]]:
         """Return the components that can fail, by heading."""
-        t = self.topology
-        providers = [c.name for c in (t.orchestrator, t.discovery, *t.of(LoadBalancer)) if c]
-        between = [link.name for link in t.of(Link)]
+        topology = self.topology
+        providers = [
+            component.name
+            for component in (topology.orchestrator, topology.discovery, *topology.of(LoadBalancer))
+            if component
+        ]
+        links = [link.name for link in topology.of(Link)]
         return {
-            "sites and zones": [c.name for c in (*t.of(Site), *t.of(Zone))],
-            **({"hosts": [host.name for host in t.hosts]} if t.hosts else {}),
-            "machines": [c.name for c in t.of(Machine)],
-            "links and providers": [*between, *providers],
+            "sites and zones": [component.name for component in (*topology.of(Site), *topology.of(Zone))],
+            **({"hosts": [host.name for host in topology.hosts]} if topology.hosts else {}),
+            "machines": [component.name for component in topology.of(Machine)],
+            "links and providers": [*links, *providers],
         }
 
     def _build(self) -> Sequence[widgets.Widget]:
@@ -185,15 +195,15 @@ class FailurePanel(Panel):
         box = widgets.Layout
         self._boxes: dict[str, Any] = {}
         columns = [self._column(widgets, heading, names) for heading, names in self.toggles().items()]
-        back = widgets.Button(
+        reset_button = widgets.Button(
             description="Clear all failures", tooltip="uncheck every box", layout=box(width="auto")
         )
-        back.on_click(lambda _: self.reset())
+        reset_button.on_click(lambda _: self.reset())
         self._verdicts, self._image = widgets.HTML(), widgets.HTML().add_class("meshlab-diagram")
         toggles = widgets.HBox(columns, layout=box(flex_flow="row wrap"))
-        # Toggles and verdicts stand beside the picture where the page is wide enough, above it where it is not.
-        words = widgets.VBox([toggles, back, self._verdicts]).add_class("meshlab-controls")
-        return [widgets.Box([words, self._image]).add_class("meshlab-split")]
+        # The controls sit next to the diagram on wide pages and above it on narrow ones.
+        controls = widgets.VBox([toggles, reset_button, self._verdicts]).add_class("meshlab-controls")
+        return [widgets.Box([controls, self._image]).add_class("meshlab-split")]
 
     @in_turn
     def reset(self) -> None:

@@ -1,4 +1,4 @@
-"""A panel with a time slider over an incident: what was seen at that moment, beside what was predicted."""
+"""A panel with a time slider that compares an incident's observed and predicted states."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class IncidentPanel(Panel):
 
     def at(self, time: float) -> dict[str, tuple[State | None, State | None]]:
         """Return (observed, predicted) states by component; None where there is no data."""
-        machines = [m.name for m in self.topology.machines]
+        machines = [machine.name for machine in self.topology.machines]
         names = [*self.topology.service_names, *machines]
         predicted = self.predicted
         states = {
@@ -70,11 +70,13 @@ class IncidentPanel(Panel):
         """Return the states and causes at `time` (default: the slider) as an HTML table."""
         now = self.time if time is None else time
         rows = [
-            (name, cell(seen), cell(expected), self._cause(name, now))
-            for name, (seen, expected) in self.at(now).items()
+            (name, cell(observed), cell(expected), self._cause(name, now))
+            for name, (observed, expected) in self.at(now).items()
         ]
         events = [
-            shorten(e.text, 60, placeholder=" …") for e in self.observed.events if abs(e.time - now) <= 1.0
+            shorten(event.text, 60, placeholder=" …")
+            for event in self.observed.events
+            if abs(event.time - now) <= 1.0
         ]
         more = f"; {len(events) - 2} more" if len(events) > 2 else ""
         caption = f"At {duration(now)}" + (f": {'; '.join(events[:2])}{more}" if events else "")
@@ -103,47 +105,58 @@ class IncidentPanel(Panel):
 
         # Log warnings are events too, and would be drawn with the marker for elections and boots.
         events = tuple(event for event in self.observed.events if event.kind in AUTOMATIC)
-        histories = [replace(self.observed, events=events)]
+        timelines = [replace(self.observed, events=events)]
         if self.predicted is not None:
-            histories.insert(0, self.predicted.clipped(self.observed.horizon))
-        every = default_lanes(histories, self.topology)
-        troubled = {i.component for t in histories for i in t.intervals if i.state is not State.UP}
-        shown = [name for name in every if name in troubled] or every
-        title = " and ".join(t.origin for t in histories)
-        rest = (
-            f"; {len(every) - len(shown)} without a known failure not shown"
-            if len(shown) < len(every)
+            timelines.insert(0, self.predicted.clipped(self.observed.horizon))
+        all_names = default_lanes(timelines, self.topology)
+        unhealthy = {
+            interval.component
+            for timeline in timelines
+            for interval in timeline.intervals
+            if interval.state is not State.UP
+        }
+        shown = [name for name in all_names if name in unhealthy] or all_names
+        title = " and ".join(timeline.origin for timeline in timelines)
+        omitted_note = (
+            f"; {len(all_names) - len(shown)} without a known failure not shown"
+            if len(shown) < len(all_names)
             else ""
         )
         return plot_timeline(
-            *histories,
+            *timelines,
             components=shown,
             topology=self.topology,
-            title=f"{title.capitalize()} states{rest}",
+            title=f"{title.capitalize()} states{omitted_note}",
             zoom=True,
             ax=ax,
         )
 
     def seen(self, time: float) -> dict[str, State]:
         """Return the states that were observed at a moment, by component."""
-        return {name: seen for name, (seen, _) in self.at(time).items() if seen is not None}
+        return {name: observed for name, (observed, _) in self.at(time).items() if observed is not None}
 
     def words(self, time: float | None = None) -> str:
         """List the unhealthy components at `time` (default: the slider)."""
         now = self.time if time is None else time
-        ill = [f"{n} {MARKS[s]} {s.value}" for n, s in self.seen(now).items() if s is not State.UP]
+        unhealthy = [
+            f"{name} {MARKS[state]} {state.value}"
+            for name, state in self.seen(now).items()
+            if state is not State.UP
+        ]
         return f"At {duration(now)}: " + (
-            ", ".join(ill)
+            ", ".join(unhealthy)
             or ("all observed components were up" if self.seen(now) else "no state was observed")
         )
 
     def moments(self) -> list[tuple[str, float]]:
         """Return (label, time) for each observed state change."""
         changes: dict[float, list[str]] = {}
-        for interval in sorted(self.observed.intervals, key=lambda i: (i.start, i.component)):
+        for interval in sorted(
+            self.observed.intervals, key=lambda interval: (interval.start, interval.component)
+        ):
             if interval.start > 0:
                 changes.setdefault(interval.start, []).append(f"{interval.component} {interval.state.value}")
-        return [(f"{duration(time)}: {', '.join(told)}", time) for time, told in sorted(changes.items())]
+        return [(f"{duration(time)}: {', '.join(labels)}", time) for time, labels in sorted(changes.items())]
 
     def worst(self) -> float:
         """Return the earliest time with the most unavailable components, or else the most degraded ones."""
@@ -195,7 +208,7 @@ class IncidentPanel(Panel):
             self.move(time)
 
     def _place(self) -> None:
-        """Puts slider and list where the moment is; a moment that is in no list leaves the list at its head."""
+        """Set the slider and dropdown to the current time. Reset the dropdown if no event occurs then."""
         self._placing = True
         try:
             self._slider.value = self.time

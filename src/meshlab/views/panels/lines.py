@@ -1,4 +1,4 @@
-"""Every line of an incident in lanes, to zoom into and to search, inside a notebook."""
+"""A notebook panel that embeds the interactive log viewer."""
 
 from __future__ import annotations
 
@@ -37,7 +37,8 @@ class LinesPanel(Panel):
         """Return the static HTML shown in a saved notebook."""
         if not self._said:
             return "<p>No log record has a usable timestamp.</p>"
-        return f"<p>{self._said['total']:,} timestamped log records from {escape(', '.join(self._said['parts']))}.</p>"
+        components = escape(", ".join(self._said["parts"]))
+        return f"<p>{self._said['total']:,} timestamped log records from {components}.</p>"
 
     def _build(self) -> Sequence[widgets.Widget]:
         import ipywidgets as widgets
@@ -45,16 +46,16 @@ class LinesPanel(Panel):
         if not self._said:
             return [widgets.HTML(self.html())]
         page = Page("Log explorer", "", (Section("All logs on one timeline", (EVERY_LINE,)),))
-        inner = escape(html(page, {"lines": closer(self._said)}, script()), quote=True)
-        look = 'style="width:100%;height:900px;border:0"'
+        document = escape(html(page, {"lines": closer(self._said)}, script()), quote=True)
+        style = 'style="width:100%;height:900px;border:0"'
         return [
             widgets.HTML(
-                f'<iframe title="log explorer" sandbox="allow-scripts" {look} srcdoc="{inner}"></iframe>'
+                f'<iframe title="log explorer" sandbox="allow-scripts" {style} srcdoc="{document}"></iframe>'
             )
         ]
 
     def _refresh(self) -> None:
-        """Nothing changes but inside the frame."""
+        """Do nothing: the iframe manages its state."""
 
     def __repr__(self) -> str:
         return f"LinesPanel of {self._said.get('total', 0):,} lines"

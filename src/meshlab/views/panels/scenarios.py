@@ -1,4 +1,4 @@
-"""A panel that plays scenarios: choose one, choose how many histories to draw, see the downtimes and the swim lanes."""
+"""A panel that simulates a failure scenario and shows downtime and a state timeline."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ REPLICATES = (5, 20, 50, 200)
 
 @dataclass(frozen=True)
 class Question:
-    """What is asked: a scenario by its name, and how many histories of it."""
+    """The selected scenario and number of replicates."""
 
     scenario: str
     replicates: int
@@ -36,7 +36,7 @@ class Question:
 
 @dataclass(frozen=True)
 class Answer:
-    """A prediction and the question that it answers: neither is ever shown without the other."""
+    """A prediction paired with its request, so that the two are always displayed together."""
 
     question: Question
     prediction: Prediction
@@ -107,7 +107,7 @@ class ScenarioPanel(Panel):
 
     @in_turn
     def _ask(self, **changed: str | int) -> None:
-        """Asks another question; each control changes its part of the last one."""
+        """Change fields of the current request and submit it for simulation."""
         self.asked = replace(self.asked, **changed)  # type: ignore[arg-type]
         if self._whole is not None:
             self._say("▶", f"simulating {self.asked.scenario}, {self.asked.replicates} replicates …")
@@ -127,8 +127,8 @@ class ScenarioPanel(Panel):
         return answer if self._whole is None else self._drawn(answer)
 
     def _drawn(self, answer: Answer) -> Answer:
-        said = f"Component states in a typical run of {answer.question.scenario}"
-        return replace(answer, lanes=sharp_html(self._figure(answer), said))
+        alt_text = f"Component states in a typical run of {answer.question.scenario}"
+        return replace(answer, lanes=sharp_html(self._figure(answer), alt_text))
 
     def _show(self, answer: Answer) -> None:
         self.answer = answer
@@ -142,10 +142,10 @@ class ScenarioPanel(Panel):
         """Return the predicted downtime of each service as an HTML table."""
         rows = []
         for name in most_affected(self.topology, simulated_harm(self.prediction)):
-            one = self.prediction.services[name]
-            spread = f"{_seconds(one.p05)} to {_seconds(one.p95)}"
-            end = "no: downtime is a lower bound" if one.truncated else "yes"
-            rows.append((name, _seconds(one.p50), spread, _seconds(one.degraded_p50), end))
+            outlook = self.prediction.services[name]
+            spread = f"{_seconds(outlook.p05)} to {_seconds(outlook.p95)}"
+            recovered = "no: downtime is a lower bound" if outlook.truncated else "yes"
+            rows.append((name, _seconds(outlook.p50), spread, _seconds(outlook.degraded_p50), recovered))
         caption = f"{self.chosen}: {self.replicates} replicates of {duration(self.prediction.horizon)} each"
         notes = [
             *omitted(len(self.prediction.services) - len(rows), ".prediction"),
@@ -176,16 +176,18 @@ class ScenarioPanel(Panel):
         import ipywidgets as widgets
 
         box = widgets.Layout
-        which = widgets.Dropdown(
+        scenario_picker = widgets.Dropdown(
             options=list(self.scenarios), value=self.chosen, description="scenario", layout=box(width="340px")
         )
-        many = widgets.Dropdown(
+        replicate_picker = widgets.Dropdown(
             options=sorted({*REPLICATES, self.replicates}), value=self.replicates, description="replicates"
         )
-        which.observe(lambda change: self._ask(scenario=change["new"]), names="value")
-        many.observe(lambda change: self._ask(replicates=change["new"]), names="value")
+        scenario_picker.observe(lambda change: self._ask(scenario=change["new"]), names="value")
+        replicate_picker.observe(lambda change: self._ask(replicates=change["new"]), names="value")
         self._status, self._table, self._lanes = widgets.HTML(), widgets.HTML(), widgets.HTML()
-        controls = widgets.HBox([which, many, self._status], layout=box(flex_flow="row wrap"))
+        controls = widgets.HBox(
+            [scenario_picker, replicate_picker, self._status], layout=box(flex_flow="row wrap")
+        )
         return [controls, self._table, self._lanes]
 
     def _refresh(self) -> None:

@@ -1,4 +1,4 @@
-"""A panel that lays a measured cell beside its simulation: choose the cell, choose the quantity, see both curves."""
+"""A panel that compares a validation experiment's measurements with its simulation."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 SIMULATED, PUTS = 300, 4000
-"""Faults, or puts, that are simulated for a picture: a few seconds."""
+"""Sample sizes for a plot, which take a few seconds to simulate."""
 SYSTEMS = {"etcd": "etcd", "vault": "Vault", "api": "Kubernetes API", "mesh": "WireGuard"}
 
 
@@ -30,7 +30,7 @@ Samples = Mapping[str, Sequence[float]]
 
 @dataclass(frozen=True)
 class Question:
-    """What is asked: a cell by its name, and a quantity of it."""
+    """The selected experiment (`cell`) and metric (`quantity`)."""
 
     cell: str
     quantity: str
@@ -38,7 +38,7 @@ class Question:
 
 @dataclass(frozen=True)
 class Curves:
-    """A question, the simulated samples that answer it, and the picture where somebody looks."""
+    """A request, its simulated samples and, if the panel is displayed, the rendered plot."""
 
     question: Question
     samples: Samples
@@ -51,8 +51,7 @@ class ValidationPanel(Panel):
     Parameters
     ----------
     documents
-        Results by name (:func:`meshlab.validation.stored.compared`); the simulated curve is computed when it is asked
-        for, with the model as it is now.
+        Stored results by experiment name. The simulated curve is computed on demand with the current model.
     chosen
         The experiment to show initially. Defaults to the first.
     """
@@ -61,7 +60,7 @@ class ValidationPanel(Panel):
 
     def __init__(self, documents: Mapping[str, dict[str, Any]], chosen: str = "") -> None:
         super().__init__()
-        self.documents = {name: d for name, d in documents.items() if _quantities(d)}
+        self.documents = {name: document for name, document in documents.items() if _quantities(document)}
         cell = chosen or next(iter(self.documents))
         self.asked = Question(cell, _quantities(self.documents[cell])[0])
         self.shown = Curves(self.asked, {})
@@ -127,8 +126,8 @@ class ValidationPanel(Panel):
         return curves if self._whole is None else self._drawn(curves)
 
     def _drawn(self, curves: Curves) -> Curves:
-        about = f"Cumulative distributions, measured and simulated: {TITLES[curves.question.quantity]}"
-        return replace(curves, picture=sharp_html(self._figure(curves), about))
+        alt_text = f"Cumulative distributions, measured and simulated: {TITLES[curves.question.quantity]}"
+        return replace(curves, picture=sharp_html(self._figure(curves), alt_text))
 
     def _show(self, curves: Curves) -> None:
         self.shown = curves
@@ -142,13 +141,18 @@ class ValidationPanel(Panel):
         """Return the experiment's stored quantiles as an HTML table."""
         rows = []
         compared = [self.document["comparison"][key] for key in _quantities(self.document)]
-        times = [q["value"] for found in compared for side in ("real", "simulated") for q in found[side]]
-        long = max(times) >= LONG_MS
+        times = [
+            quantile["value"]
+            for comparison in compared
+            for side in ("real", "simulated")
+            for quantile in comparison[side]
+        ]
+        use_seconds = max(times) >= LONG_MS
         for key in _quantities(self.document):
-            found = self.document["comparison"][key]
+            comparison = self.document["comparison"][key]
             for side in ("real", "simulated"):
-                values = [_time(q["value"], long) for q in found[side]]
-                count = f"{found[f'{side}_n']:,}"
+                values = [_time(quantile["value"], use_seconds) for quantile in comparison[side]]
+                count = f"{comparison[f'{side}_n']:,}"
                 rows.append((f"{TITLES[key]}, {'measured' if side == 'real' else side}", count, *values))
         caption = f"{SYSTEMS[self.document['setting']['system']]}, {cell_name(self.document['setting'])}"
         return html_table("meshlab-cell", caption, ["metric", "samples", "median", "p90", "p99"], rows)
@@ -173,8 +177,8 @@ class ValidationPanel(Panel):
         return [widgets.VBox([self._which, self._what, self._status]), self._curves, self._table]
 
     def _options(self) -> list[tuple[str, str]]:
-        named = [(d["setting"], name) for name, d in self.documents.items()]
-        return [(f"{SYSTEMS[s['system']]}: {cell_name(s)}", name) for s, name in named]
+        named = [(document["setting"], name) for name, document in self.documents.items()]
+        return [(f"{SYSTEMS[setting['system']]}: {cell_name(setting)}", name) for setting, name in named]
 
     def _choices(self) -> list[tuple[str, str]]:
         return [(TITLES[key], key) for key in _quantities(self.documents[self.asked.cell])]
@@ -185,7 +189,7 @@ class ValidationPanel(Panel):
             self._ask(cell or self.asked.cell, quantity or self.asked.quantity)
 
     def _place(self) -> None:
-        """Puts the controls where the question is; the quantities are those of its cell."""
+        """Set the dropdowns to the current request, offering only that experiment's metrics."""
         self._placing = True
         try:
             self._which.value = self.asked.cell
@@ -217,10 +221,10 @@ class ValidationPanel(Panel):
 
 
 def _quantities(document: dict[str, Any]) -> list[str]:
-    """The quantities of a cell that have two samples to compare."""
+    """Return the metrics that have both measured and simulated samples."""
     return [key for key in TITLES if key in document["comparison"]]
 
 
 def _time(milliseconds: float, long: bool) -> str:
-    """One unit in a whole table, so that rows can be compared at a glance."""
+    """Format a time in the unit chosen for the whole table, so that rows are easy to compare."""
     return f"{milliseconds / 1000:.2f} s" if long else f"{milliseconds:.4g} ms"

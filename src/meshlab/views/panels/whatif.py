@@ -1,4 +1,4 @@
-"""The what-if panel: sliders for growth, horizon, load, distance and workers; every answer at once."""
+"""The what-if panel, with sliders for growth, planning horizon, load, inter-site delay and workers."""
 
 from __future__ import annotations
 
@@ -85,12 +85,12 @@ class WhatIfPanel(Panel):
         workers: int | None = None,
     ) -> None:
         """Set the given sliders and update the results."""
-        now = self.change
+        current = self.change
         self.change = Change(
-            now.growth if growth is None else growth,
-            now.load if load is None else load,
-            now.distance if distance is None else distance,
-            now.workers if workers is None else workers,
+            current.growth if growth is None else growth,
+            current.load if load is None else load,
+            current.distance if distance is None else distance,
+            current.workers if workers is None else workers,
         )
         self.months = self.months if months is None else months
         with set_aside():
@@ -102,12 +102,12 @@ class WhatIfPanel(Panel):
         self.turn(growth=1.0, months=24, load=0.0, distance=1.0, workers=0)
 
     def _place(self) -> None:
-        """Puts every slider where the change is; one that was moved by hand is there already."""
-        c = self.change
-        places = (c.growth, self.months, c.load, c.distance * self._near, c.workers)
+        """Move any slider that differs from the current settings."""
+        change = self.change
+        values = (change.growth, self.months, change.load, change.distance * self._near, change.workers)
         self._placing = True
         try:
-            for slider, value in zip(self._sliders, places, strict=True):
+            for slider, value in zip(self._sliders, values, strict=True):
                 slider.max = max(slider.max, value)
                 if abs(slider.value - value) > 1e-9:
                     slider.value = value
@@ -151,7 +151,7 @@ class WhatIfPanel(Panel):
         with self._turn:
             change = self.change
             horizon = self.horizon
-        found = answers(
+        results = answers(
             changed(self.topology, change),
             horizon=horizon,
             growth=change.growth,
@@ -162,8 +162,8 @@ class WhatIfPanel(Panel):
             tick=tick,
         )
         note = "" if change == Change() else turned(change)
-        files = [self.folder / f"capacity-plan{kind}" for kind in (".html", ".md")]
-        return write_plans(found, files, design=self.design, note=note, progress=progress)
+        files = [self.folder / f"capacity-plan{suffix}" for suffix in (".html", ".md")]
+        return write_plans(results, files, design=self.design, note=note, progress=progress)
 
     def said(self) -> str:
         """Describe the current changes."""
@@ -203,7 +203,7 @@ class WhatIfPanel(Panel):
             readout_format=".0f",
             **common,
         )
-        ways = widgets.FloatSlider(
+        delay = widgets.FloatSlider(
             value=self._near,
             min=min(0.5, self._near),
             max=max(100.0, 2 * self._near),
@@ -217,11 +217,15 @@ class WhatIfPanel(Panel):
         growth.observe(lambda change: self._moved(growth=change["new"]), names="value")
         months.observe(lambda change: self._moved(months=change["new"]), names="value")
         load.observe(lambda change: self._moved(load=change["new"]), names="value")
-        ways.observe(lambda change: self._moved(distance=round(change["new"], 3) / self._near), names="value")
+        delay.observe(
+            lambda change: self._moved(distance=round(change["new"], 3) / self._near), names="value"
+        )
         workers.observe(lambda change: self._moved(workers=change["new"]), names="value")
-        self._sliders = (growth, months, load, ways, workers)
-        back = widgets.Button(description="Reset", tooltip="reset all sliders", layout=box(width="auto"))
-        back.on_click(lambda _: self.reset())
+        self._sliders = (growth, months, load, delay, workers)
+        reset_button = widgets.Button(
+            description="Reset", tooltip="reset all sliders", layout=box(width="auto")
+        )
+        reset_button.on_click(lambda _: self.reset())
         self._save = widgets.Button(
             description="Export the plan",
             tooltip="write capacity-plan.html and capacity-plan.md",
@@ -230,7 +234,7 @@ class WhatIfPanel(Panel):
         self._save.on_click(lambda _: self._export())
         self._status = widgets.HTML()
         self._shown = widgets.HTML()
-        buttons = widgets.HBox([back, self._save, self._status], layout=box(flex_flow="row wrap"))
+        buttons = widgets.HBox([reset_button, self._save, self._status], layout=box(flex_flow="row wrap"))
         return [widgets.VBox([*self._sliders, buttons]), self._shown]
 
     def _refresh(self) -> None:
@@ -240,7 +244,7 @@ class WhatIfPanel(Panel):
 
     @in_turn
     def _export(self) -> None:
-        """Writes the plan in a thread of its own: sliders go on working meanwhile."""
+        """Export the plan in a background thread so that the sliders stay responsive."""
         if self._writer is not None and self._writer.is_alive():
             return
         self._save.disabled = True
@@ -250,7 +254,7 @@ class WhatIfPanel(Panel):
     def _write(self) -> None:
         from meshlab.model.errors import MeshlabError
 
-        told = self.said()
+        changes = self.said()
         self._say(bar_html(COMPUTED, 0, 0))
         try:
             written = self.export(progress=self._told)
@@ -258,7 +262,7 @@ class WhatIfPanel(Panel):
             self._say(escape(f"✖ export failed: {error}"), bad=True)
         else:
             names = " and ".join(link_html(plan.files[0]) for plan in written)
-            numbers = f"{written[0].numbers} numbers with their sources ({told})"
+            numbers = f"{written[0].numbers} numbers with their sources ({changes})"
             self._say(f"● exported {names}, {escape(numbers)}")
         finally:
             self._save.disabled = False
@@ -275,12 +279,14 @@ class WhatIfPanel(Panel):
 
 
 def turned(change: Change) -> str:
-    """Gives a change in words."""
-    c = change
-    told = [
-        f"growth x {c.growth:g}" if c.growth != 1 else "",
-        f"{c.load:g} requests/s" if c.load else "",
-        f"inter-site latency x {c.distance:.3g}" if c.distance != 1 else "",
-        f"{c.workers} more worker{'s' if c.workers > 1 else ''}" if c.workers else "",
-    ]
-    return ", ".join(filter(None, told)) or "current design"
+    """List the settings that differ from the current design."""
+    parts = []
+    if change.growth != 1:
+        parts.append(f"growth x {change.growth:g}")
+    if change.load:
+        parts.append(f"{change.load:g} requests/s")
+    if change.distance != 1:
+        parts.append(f"inter-site latency x {change.distance:.3g}")
+    if change.workers:
+        parts.append(f"{change.workers} more worker{'s' if change.workers > 1 else ''}")
+    return ", ".join(parts) or "current design"

@@ -1,1 +1,1 @@
-"""Pictures in matplotlib: timelines, curves, fronts, the figures of reports."""
+"""Matplotlib and SVG charts. Start with `timeline` for incidents and `plan_figures` for capacity plans."""

@@ -1,4 +1,4 @@
-"""Cumulative curves of what was measured and what was simulated, on one axis."""
+"""Cumulative distribution plots that compare measured with simulated samples."""
 
 from __future__ import annotations
 
@@ -14,30 +14,32 @@ if TYPE_CHECKING:
 
 CONFIDENCE = 0.95
 LONG_MS = 5000.0
-"""Above this, an axis in seconds reads better."""
+"""Times above this are displayed in seconds."""
 
 
 def plot_curves(
     real: Sequence[float], simulated: Sequence[float], title: str, quantity: str, ax: Axes | None = None
 ) -> Figure:
-    """Plots the share of faults that were over after so long; samples in milliseconds.
+    """Plot the empirical CDFs of measured and simulated samples, given in milliseconds.
 
-    The real curve is a thick line in a band that holds the true one with 95 % probability (Dvoretzky, Kiefer and
-    Wolfowitz: ± sqrt(ln(2 / 0.05) / 2n) at every time at once); the simulated curve is dashed. Where the dashed line
-    leaves the band, the simulator is wrong, and not only unlucky.
+    The measured curve has a simultaneous 95 % confidence band of ± sqrt(ln(2 / 0.05) / 2n), from the
+    Dvoretzky-Kiefer-Wolfowitz inequality. A simulated curve outside the band indicates model error rather than
+    sampling noise.
     """
     from matplotlib.figure import Figure
 
     figure = Figure(figsize=(7.4, 4.2), layout="constrained")
     axes = ax or figure.subplots()
     unit, scale = ("s", 1000.0) if max(*real, *simulated) > LONG_MS else ("ms", 1.0)
-    _band(axes, [v / scale for v in real])
-    _curve(axes, [v / scale for v in simulated], "--", 1.8, MUTED, f"simulated (n = {len(simulated)})")
+    _band(axes, [value / scale for value in real])
+    _curve(
+        axes, [value / scale for value in simulated], "--", 1.8, MUTED, f"simulated (n = {len(simulated)})"
+    )
     axes.set_title(title, loc="left", color=INK, fontsize=11)
     axes.set_xlabel(f"{quantity}, {unit}")
     axes.set_ylabel("cumulative fraction of samples")
     axes.set_ylim(0, 1)
-    low, high = _window([v / scale for v in real], [v / scale for v in simulated])
+    low, high = _window([value / scale for value in real], [value / scale for value in simulated])
     axes.set_xlim(low, high)
     axes.grid(color=FAINT, linewidth=0.5)
     axes.spines[["top", "right"]].set_visible(False)
@@ -49,11 +51,11 @@ def plot_curves(
 
 
 def _window(real: Sequence[float], simulated: Sequence[float]) -> tuple[float, float]:
-    """Both samples whole, with some room; a sample that is one value has room too."""
+    """Return padded limits that cover both samples, even if all values are equal."""
     low = min(*real, *simulated)
     high = max(*real, *simulated)
-    room = max(0.04 * (high - low), 0.01 * high)
-    return max(0.0, low - room), high + room
+    padding = max(0.04 * (high - low), 0.01 * high)
+    return max(0.0, low - padding), high + padding
 
 
 def _steps(sample: Sequence[float]) -> tuple[list[float], list[float]]:
@@ -64,20 +66,20 @@ def _steps(sample: Sequence[float]) -> tuple[list[float], list[float]]:
 def _curve(
     axes: Axes, sample: Sequence[float], line: str, width: float, colour: str, label: str
 ) -> tuple[list[float], list[float]]:
-    times, shares = _steps(sample)
+    times, fractions = _steps(sample)
     axes.plot(
-        times, shares, line, drawstyle="steps-post", linewidth=width, color=colour, label=label, zorder=3
+        times, fractions, line, drawstyle="steps-post", linewidth=width, color=colour, label=label, zorder=3
     )
-    return times, shares
+    return times, fractions
 
 
 def _band(axes: Axes, real: Sequence[float]) -> None:
-    half = math.sqrt(math.log(2 / (1 - CONFIDENCE)) / (2 * len(real)))
-    times, shares = _steps(real)
+    half_width = math.sqrt(math.log(2 / (1 - CONFIDENCE)) / (2 * len(real)))
+    times, fractions = _steps(real)
     axes.fill_between(
         times,
-        [max(0.0, s - half) for s in shares],
-        [min(1.0, s + half) for s in shares],
+        [max(0.0, fraction - half_width) for fraction in fractions],
+        [min(1.0, fraction + half_width) for fraction in fractions],
         step="post",
         color=FAINT,
         alpha=0.6,

@@ -43,35 +43,37 @@ def plot_findings(
     findings
         `Finding.to_dict` of each finding, by number.
     activity
-        The result of `meshlab.incident.report.lines.lines`.
+        The log viewer's data, including record counts by time, component and severity.
     within
         The period to show, in Unix seconds.
     highlight
         The numbers of findings that are always drawn, in bold.
     """
-    dated = [number for number, one in findings.items() if one["began"]]
+    dated = [number for number, finding in findings.items() if finding["began"]]
     chosen = sorted(dated, key=lambda n: (n not in highlight, not findings[n]["state"]))
     shown = {n: findings[n] for n in sorted(chosen[:MAX_FINDINGS], key=lambda n: findings[n]["began"])}
-    parts = activity.get("parts", [])
-    labels = [f"{number}. {brief(one['text'])}" for number, one in shown.items()]
-    labels += [f"{name} logs" for name in parts[:MAX_COMPONENTS]]
+    components = activity.get("parts", [])
+    labels = [f"{number}. {brief(finding['text'])}" for number, finding in shown.items()]
+    labels += [f"{name} logs" for name in components[:MAX_COMPONENTS]]
     figure, axes = canvas(ax, (11.0, 1.7 + 0.26 * max(len(labels), 2)))
     axes.set_title("What do the logs show, and when?", loc="left", fontweight="bold", color=INK, pad=38)
     if not activity:
         axes.text(0.5, 0.5, "No log record has a usable timestamp.", ha="center", transform=axes.transAxes)
         axes.set_axis_off()
         return figure
-    moments = [seconds(one[end]) for one in shown.values() for end in ("began", "ended") if one[end]]
+    moments = [
+        seconds(finding[end]) for finding in shown.values() for end in ("began", "ended") if finding[end]
+    ]
     first = max(activity["from"], within[0])
     last = min(activity["to"], within[1])
     bins = activity["grains"]
-    times = [activity["from"] + (at + 0.5) * bins["width"] for at in bins["at"]]
+    times = [activity["from"] + (index + 0.5) * bins["width"] for index in bins["at"]]
     # Between the first finding and the last, only periods without any log record are compressed.
     start = min(moments, default=first)
     end = max(moments, default=last)
     scale = Axis([*moments, *(time for time in times if start <= time <= end)], (first, last))
-    for row, one in enumerate(shown.values()):
-        _draw_finding(axes, row, one, scale, last)
+    for row, finding in enumerate(shown.values()):
+        _draw_finding(axes, row, finding, scale, last)
     _draw_activity(axes, len(shown), bins, [scale(time) for time in times])
     axes.set_yticks(range(len(labels)), [_shorten(label) for label in labels], fontsize=8.5, parse_math=False)
     for label, number in zip(axes.get_yticklabels(), shown, strict=False):
@@ -82,8 +84,8 @@ def plot_findings(
     caption = _draw_time_axis(axes, scale)
     if len(shown) < len(findings):
         caption += f"; {len(shown)} of {len(findings)} findings shown"
-    if len(parts) > MAX_COMPONENTS:
-        caption += f"; {MAX_COMPONENTS} of {len(parts)} components shown"
+    if len(components) > MAX_COMPONENTS:
+        caption += f"; {MAX_COMPONENTS} of {len(components)} components shown"
     axes.set_xlabel(caption, fontsize=9, color=MUTED)
     legend = {name: handle for handle, name in zip(*axes.get_legend_handles_labels(), strict=True)}
     axes.legend(
@@ -140,8 +142,8 @@ def _draw_time_axis(axes: Axes, scale: Axis) -> str:
     """Draw the ticks and the compressed periods, and return the axis label."""
     days = {datetime.fromtimestamp(time, UTC).date() for period in scale.stretches for time in period}
     pattern = "%H:%M:%S" if len(days) == 1 else "%H:%M:%S\n%Y-%m-%d"
-    least = sum(end - start for start, end in scale.stretches) * _TICK_SPACING
-    step = next((step for step in STEPS if step >= least), math.ceil(least / 86400) * 86400)
+    min_step = sum(end - start for start, end in scale.stretches) * _TICK_SPACING
+    step = next((step for step in STEPS if step >= min_step), math.ceil(min_step / 86400) * 86400)
     ticks: dict[float, str] = {}
     for number, (start, end) in enumerate(scale.stretches):
         times: list[float] = [*range(math.ceil(start / step) * step, int(end) + 1, step)]

@@ -1,4 +1,4 @@
-"""The designs of an exploration: downtime against the bill, and which of them somebody would build."""
+"""A plot of explored designs by cost and downtime, highlighting the Pareto front."""
 
 from __future__ import annotations
 
@@ -13,45 +13,56 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 _LOOKS = {"rejected": ("x", "none"), "dominated": ("o", style.FAINT), "Pareto-optimal": ("o", "#4c7ba6")}
-"""Marker and fill of a design, by what became of it."""
+"""Marker and fill colour for each category of design."""
 _BEST = "#f0b95a"
 _TODAY = "today"
 
 
 def front_figure(found: Exploration, ax: Axes | None = None) -> Figure:
-    """Gives minutes a year that the compared services are down together, over USD per month (bars: 90 % interval).
+    """Plot the summed yearly downtime of the compared services against monthly cost, with its 90 % interval.
 
-    A design on the front may lie above another one: latency and the date of exhaustion, which are not drawn, count too.
+    A Pareto-optimal design may appear dominated, because latency and time to exhaustion also count but are not
+    drawn.
     """
     from matplotlib.figure import Figure
 
     ax = ax or Figure(figsize=(9.0, 5.0), layout="constrained").add_subplot()
-    told: set[str] = set()
-    for one in found.designs:
-        fate = "rejected" if one.rejected else "Pareto-optimal" if one.front else "dominated"
-        marker, fill = _LOOKS[fate]
-        low, mid, high = (one.measures.cost_quantile(p) for p in (0.05, 0.5, 0.95))
-        down = _minutes(found, one)
-        ax.plot([low, high], [down, down], color=style.FAINT, lw=1.2, zorder=1)
+    labelled: set[str] = set()
+    for candidate in found.designs:
+        if candidate.rejected:
+            category = "rejected"
+        else:
+            category = "Pareto-optimal" if candidate.front else "dominated"
+        marker, fill = _LOOKS[category]
+        low, mid, high = (candidate.measures.cost_quantile(p) for p in (0.05, 0.5, 0.95))
+        downtime = _minutes(found, candidate)
+        ax.plot([low, high], [downtime, downtime], color=style.FAINT, lw=1.2, zorder=1)
         ax.scatter(
-            [mid], [down], s=46, marker=marker, zorder=2, linewidths=1.2,
+            [mid], [downtime], s=46, marker=marker, zorder=2, linewidths=1.2,
             color=style.MUTED if marker == "x" else fill, edgecolors=None if marker == "x" else style.INK,
-            label="_" if fate in told else fate,
+            label="_" if category in labelled else category,
         )  # fmt: skip
-        told.add(fate)
+        labelled.add(category)
     best = found.recommendation.design
     for name in _told(found):
-        one = found[name]
-        at = (one.measures.cost_mid, _minutes(found, one))
+        candidate = found[name]
+        point = (candidate.measures.cost_mid, _minutes(found, candidate))
         if name == best:
             ax.scatter(
-                [at[0]], [at[1]], s=260, marker="*", color=_BEST, edgecolors=style.INK, zorder=4, label="recommended"
-            )  # fmt: skip
-        head = name in (best, _TODAY)
+                [point[0]],
+                [point[1]],
+                s=260,
+                marker="*",
+                color=_BEST,
+                edgecolors=style.INK,
+                zorder=4,
+                label="recommended",
+            )
+        emphasised = name in (best, _TODAY)
         ax.annotate(
-            f"{name} (recommended)" if name == best else name, at, textcoords="offset points",
-            xytext=(0, 12 if head else -18), ha="center", color=style.INK, fontsize=10 if head else 8.5,
-            weight="bold" if head else "normal", zorder=5,
+            f"{name} (recommended)" if name == best else name, point, textcoords="offset points",
+            xytext=(0, 12 if emphasised else -18), ha="center", color=style.INK, fontsize=10 if emphasised else 8.5,
+            weight="bold" if emphasised else "normal", zorder=5,
         )  # fmt: skip
     ax.set_ylim(0, 1.12 * ax.get_ylim()[1])
     ax.set_xlabel("USD per month (bars: 90 % interval)")
@@ -69,18 +80,19 @@ def front_figure(found: Exploration, ax: Axes | None = None) -> Figure:
 
 
 def _told(found: Exploration) -> list[str]:
-    """The designs that are named in the picture: today's, the recommended one, and the two ends of the front."""
-    front = [one for one in found.designs if one.front and not one.rejected]
+    """Return the names of the current design, the recommended design and both extremes of the front."""
+    front = [candidate for candidate in found.designs if candidate.front and not candidate.rejected]
     names = [found.today.design.name, found.recommendation.design]
     if front:
-        names.append(
-            min(front, key=lambda one: (float(one.measures.cost.mean()), one.design.name)).design.name
+        cheapest = min(
+            front, key=lambda candidate: (float(candidate.measures.cost.mean()), candidate.design.name)
         )
-        names.append(min(front, key=lambda one: (_minutes(found, one), one.design.name)).design.name)
+        most_available = min(front, key=lambda candidate: (_minutes(found, candidate), candidate.design.name))
+        names += [cheapest.design.name, most_available.design.name]
     return [name for name in dict.fromkeys(names) if name]
 
 
 def _minutes(found: Exploration, one: Explored) -> float:
-    """Services that a design does not have are not down in it."""
-    parts = one.measures.downtime
-    return sum(parts[name].point for name in found.services if name in parts) * MINUTES_PER_YEAR
+    """Return total downtime in minutes per year. Services that the design lacks count as zero."""
+    downtimes = one.measures.downtime
+    return sum(downtimes[name].point for name in found.services if name in downtimes) * MINUTES_PER_YEAR

@@ -1,4 +1,4 @@
-"""How long each service was away: what was predicted, and what was observed."""
+"""Plots of predicted and observed downtime per service."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ if TYPE_CHECKING:
 def plot_comparison(outages: Sequence[Outage], ax: Axes | None = None) -> Figure:
     """Plot a replay's outages. A whisker touches its bar exactly when the verdict is `Outage.inside`."""
     return plot_outages(
-        {one.service: one.expected for one in outages},
-        {one.service: one.measured for one in outages if one.measured is not None},
-        ranges={one.service: one.measured_range for one in outages if one.measured_range},
+        {outage.service: outage.expected for outage in outages},
+        {outage.service: outage.measured for outage in outages if outage.measured is not None},
+        ranges={outage.service: outage.measured_range for outage in outages if outage.measured_range},
         title="How long was each service down or stalled?",
         ax=ax,
     )
@@ -37,32 +37,37 @@ def plot_outages(
     title: str = "Predicted and observed downtime per service",
     ax: Axes | None = None,
 ) -> Figure:
-    """Draws seconds of outage per service: the predicted 90 % interval as a bar, what was observed as a diamond.
+    """Plot outage seconds per service: a bar for the predicted 90 % interval and a diamond for the observation.
 
     Whiskers span `ranges` (shortest, longest) where given, otherwise ± `uncertainty`.
     """
     margins = {name: (uncertainty or {}).get(name, 0.0) for name in observed}
-    whiskers = {name: (seen - margins[name], seen + margins[name]) for name, seen in observed.items()}
+    whiskers = {
+        name: (observed_s - margins[name], observed_s + margins[name])
+        for name, observed_s in observed.items()
+    }
     whiskers.update(ranges or {})
     names = [n for n in SERVICES if n in predicted or n in observed]
     names += sorted((set(predicted) | set(observed)) - set(names))
     figure, axes = canvas(ax, (8.5, 1.3 + 0.42 * max(1, len(names))))
-    most = max([*(e.high for e in predicted.values()), *(high for _, high in whiskers.values()), 1.0])
+    longest_s = max(
+        [*(interval.high for interval in predicted.values()), *(high for _, high in whiskers.values()), 1.0]
+    )
     for y, name in enumerate(names):
         estimate = predicted.get(name)
-        seen = observed.get(name)
+        observed_s = observed.get(name)
         if estimate is not None:
             axes.barh(
-                y, max(estimate.high - estimate.low, most * 0.004), left=estimate.low, height=0.46,
+                y, max(estimate.high - estimate.low, longest_s * 0.004), left=estimate.low, height=0.46,
                 color="#9fc5e8", edgecolor="#1f4e79", hatch="//", lw=0.8, zorder=2,
             )  # fmt: skip
             axes.plot([estimate.mid] * 2, [y - 0.3, y + 0.3], color="#1f4e79", lw=2, zorder=3)
-        if seen is not None:
+        if observed_s is not None:
             low, high = whiskers[name]
             axes.errorbar(
-                seen,
+                observed_s,
                 y,
-                xerr=[[seen - low], [high - seen]] if high > low else None,
+                xerr=[[observed_s - low], [high - observed_s]] if high > low else None,
                 fmt="D",
                 color="#b03a00",
                 ms=6.5,
@@ -71,14 +76,14 @@ def plot_outages(
                 capsize=3,
                 zorder=4,
             )
-        text = f"{duration(seen)}" if seen is not None else "not observed"
+        text = f"{duration(observed_s)}" if observed_s is not None else "not observed"
         axes.annotate(
             text, (1.01, y), xycoords=("axes fraction", "data"), va="center", fontsize=8.5, color=INK
         )
     axes.set_yticks(range(len(names)), names, fontsize=9, color=INK)
     axes.invert_yaxis()
-    axes.set_xlim(0 - most * 0.02, most * 1.06)
-    time_axis(axes, 0.0, most * 1.06, label="outage")
+    axes.set_xlim(0 - longest_s * 0.02, longest_s * 1.06)
+    time_axis(axes, 0.0, longest_s * 1.06, label="outage")
     axes.grid(axis="x", color="#e3e8ee", lw=0.7, zorder=0)
     axes.set_axisbelow(True)
     for side in ("top", "right", "left"):

@@ -1,4 +1,4 @@
-"""A capacity plan written to files: one HTML page, or Markdown with its pictures beside it."""
+"""Export of a capacity plan as a single HTML page, or as Markdown with PNG files."""
 
 from __future__ import annotations
 
@@ -17,31 +17,25 @@ _KINDS = (".html", ".md")
 
 @dataclass(frozen=True)
 class WrittenPlan:
-    """The files of a written plan, the page first, and the plan as data."""
+    """An exported report and its files, with the main document first."""
 
     files: tuple[Path, ...]
     report: Report
 
     @property
     def numbers(self) -> int:
-        """How many numbers it holds, each with its basis."""
+        """The count of sourced numbers in the report."""
         return sum(isinstance(piece, Number) for line in self.report.lines() for piece in line)
 
     @property
     def answer(self) -> list[list[str]]:
-        """Its first section as text: question, verdict, answer."""
+        """The summary table as rows of question, verdict and answer."""
         tables = (block for block in self.report.sections[0].blocks if isinstance(block, Table))
         return [[plain(cell) for cell in row] for table in tables for row in table.rows]
 
 
 def check_output(path: Path) -> None:
-    """Refuses a file name that no plan can be written to.
-
-    Raises
-    ------
-    InputError
-        Its ending is neither .html nor .md, or its folder is not there.
-    """
+    """Raise `InputError` unless `path` is a .html or .md file name in an existing directory."""
     if path.suffix not in _KINDS:
         raise InputError.single(str(path), "the file name must end in .html or .md", "for example plan.html")
     if not path.parent.is_dir():
@@ -58,12 +52,10 @@ def write_plan(
     signed: Signed | None = None,
     progress: Progress | None = None,
 ) -> WrittenPlan:
-    """Writes the plan of a design's answers; the ending of the file says how; names as in `capacity_plan`.
+    """Write a capacity plan in the format given by the file suffix.
 
-    Parameters
-    ----------
-    progress
-        Called before each picture and each page with how many are done, how many there are, and which comes next.
+    `progress` is called before each figure and document with (completed, total, step name). The other keyword
+    arguments are passed to the report builder.
 
     Raises
     ------
@@ -86,19 +78,19 @@ def write_plans(
     signed: Signed | None = None,
     progress: Progress | None = None,
 ) -> tuple[WrittenPlan, ...]:
-    """Writes one plan to several files, its pictures drawn once; else as `write_plan`."""
+    """Like `write_plan`, but write several files and draw the figures only once."""
     from meshlab.views.plots.plan_figures import DPI, drawings
     from meshlab.views.state_badges import png
 
     for path in paths:
         check_output(path)
     report = capacity_plan(a, design=design, note=note, exploration=exploration, signed=signed)
-    todo = drawings(a)
+    factories = drawings(a)
     pictures = {}
-    steps = Steps(len(todo) + len(paths), progress)
-    for name, drawn in todo.items():
+    steps = Steps(len(factories) + len(paths), progress)
+    for name, draw in factories.items():
         steps.begin(f"drawing the {name} figure")
-        pictures[name] = png(drawn(), DPI)
+        pictures[name] = png(draw(), DPI)
     written = []
     for path in paths:
         steps.begin(path.name)

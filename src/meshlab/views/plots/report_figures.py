@@ -1,4 +1,4 @@
-"""The pictures of a report, and the report written with them to a folder."""
+"""Rendering and export of a post-mortem report with its figures."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from meshlab.views.plots.outages import plot_comparison
 from meshlab.views.plots.timeline import default_lanes, plot_timeline
 
 ON_PAPER = 8.5
-"""Inches: a wider picture has letters that nobody reads when it is printed."""
+"""Text in wider figures is too small to read in print."""
 
 
 @dataclass(frozen=True)
@@ -34,15 +34,16 @@ class Written:
 
 
 def report_figures(report: Report, dpi: int = 140) -> dict[str, bytes]:
-    """Gives the report's pictures as PNG, by the names that the report calls them by."""
+    """Return the report's figures as PNGs, by name."""
     end = report.observed.horizon
     predicted = report.predicted.clipped(end)
     indirect = through_the_cluster(report.observed, report.topology)
     timeline = plot_timeline(
         predicted,
-        # Each warning in a log is an event too, and would get the mark of an election.
+        # Log warnings are events too, and would be drawn with the election marker.
         replace(
-            report.observed, events=tuple(one for one in report.observed.events if one.kind in AUTOMATIC)
+            report.observed,
+            events=tuple(event for event in report.observed.events if event.kind in AUTOMATIC),
         ),
         components=_lanes(report, predicted),
         title="Predicted and observed component states",
@@ -53,32 +54,39 @@ def report_figures(report: Report, dpi: int = 140) -> dict[str, bytes]:
     outages = plot_comparison(report.outages)
     pictures = {}
     for name, figure in (("timeline", timeline), ("outages", outages)):
-        out = BytesIO()
-        figure.savefig(out, format="png", dpi=dpi, metadata={"Software": None})
-        pictures[name] = out.getvalue()
+        buffer = BytesIO()
+        figure.savefig(buffer, format="png", dpi=dpi, metadata={"Software": None})
+        pictures[name] = buffer.getvalue()
     return pictures
 
 
 def _lanes(report: Report, predicted: Timeline) -> list[str]:
-    """Gives the services, and of all that was watched what either history has in trouble: they fit one page."""
-    both = (predicted, report.observed)
-    troubled = {one.component for history in both for one in history.intervals if one.state is not State.UP}
+    """Return the services, plus observed components that are unhealthy in either timeline, to fit one page."""
+    timelines = (predicted, report.observed)
+    unhealthy = {
+        interval.component
+        for timeline in timelines
+        for interval in timeline.intervals
+        if interval.state is not State.UP
+    }
     return [
         name
-        for name in default_lanes(both, report.topology)
-        if name in report.topology.service_names or (name in troubled and report.observed.of(name))
+        for name in default_lanes(timelines, report.topology)
+        if name in report.topology.service_names or (name in unhealthy and report.observed.of(name))
     ]
 
 
 def report_page(report: Report, pictures: Mapping[str, bytes]) -> str:
-    """Gives the report as one HTML page, with every line of its evidence to zoom into where that is kept."""
+    """Return the report as HTML, including the log viewer if the log store exists."""
     folder = report.evidence.parent if report.evidence else None
-    said = lines(folder) if folder and (folder / FILE).exists() else {}
-    return html(report, {**pictures, "lines": closer(said) if said else ""}, script() if said else "")
+    log_data = lines(folder) if folder and (folder / FILE).exists() else {}
+    return html(
+        report, {**pictures, "lines": closer(log_data) if log_data else ""}, script() if log_data else ""
+    )
 
 
 def write_report(report: Report, folder: Path) -> Written:
-    """Writes report.html (self-contained), report.md and its two pictures to a folder."""
+    """Write a self-contained report.html, and report.md with its two figures."""
     folder.mkdir(parents=True, exist_ok=True)
     pictures = report_figures(report)
     written = Written(

@@ -1,4 +1,4 @@
-"""A plan as a graph: which step waits for which, and which of them decide when it ends."""
+"""A plot of a plan's dependency graph and critical path."""
 
 from __future__ import annotations
 
@@ -19,19 +19,19 @@ if TYPE_CHECKING:
 
 ROW_INCHES = 0.15
 STEP_INCHES, WORDS_INCHES = 0.07, 4.2
-"""How far each step stands to the right of the one before, and the room for the last one's words."""
+"""The indent per step, and the width reserved for the last step's label."""
 _WAITS: dict[str, Any] = {"color": FAINT, "linewidth": 0.7, "markersize": 4, "zorder": 1}
 _DECIDES = _WAITS | {"color": INK, "linewidth": 1.3, "zorder": 1.5}
 
 
 def critical_path(plan: Plan) -> list[str]:
-    """Gives the longest chain of steps that wait for each other, by their median durations, first to last."""
+    """Return the longest dependency chain by median duration, in execution order."""
     times = schedule(plan)
     chain: list[str] = []
-    among = [step.id for step in reversed(plan.steps)]
-    while among:
-        chain.insert(0, max(among, key=lambda name: times[name][1]))
-        among = list(plan[chain[0]].needs)
+    candidates = [step.id for step in reversed(plan.steps)]
+    while candidates:
+        chain.insert(0, max(candidates, key=lambda name: times[name][1]))
+        candidates = list(plan[chain[0]].needs)
     return chain
 
 
@@ -42,22 +42,43 @@ def plot_steps(plan: Plan, ax: Axes | None = None) -> Figure:
     A new figure is created unless `ax` is given.
     """
     working = {*(step.id for step in plan.changes), *(step.id for step in plan if step.intent == "check")}
-    place = {step.id: number for number, step in enumerate(step for step in plan if step.id in working)}
-    longest = [name for name in critical_path(plan) if name in place]
-    width = max(8.0, STEP_INCHES * len(place) + WORDS_INCHES)
-    figure, axes = canvas(ax, (width, 1.0 + ROW_INCHES * len(place)))
-    for name, at in place.items():
+    positions = {step.id: number for number, step in enumerate(step for step in plan if step.id in working)}
+    critical = [name for name in critical_path(plan) if name in positions]
+    width = max(8.0, STEP_INCHES * len(positions) + WORDS_INCHES)
+    figure, axes = canvas(ax, (width, 1.0 + ROW_INCHES * len(positions)))
+    for name, position in positions.items():
         step = plan[name]
-        colour = INK if name in longest else MUTED
+        colour = INK if name in critical else MUTED
         irreversible = is_irreversible(plan, step)
-        axes.plot(at, at, "^" if irreversible else "o", color=colour, markersize=6 if irreversible else 4)
-        words = f"{step.title} · {duration(step)}"
-        weight = "bold" if name in longest else "normal"
-        axes.text(at + 1.2, at, words, va="center", fontsize=7, color=colour, weight=weight, parse_math=False)
+        axes.plot(
+            position,
+            position,
+            "^" if irreversible else "o",
+            color=colour,
+            markersize=6 if irreversible else 4,
+        )
+        label = f"{step.title} · {duration(step)}"
+        weight = "bold" if name in critical else "normal"
+        axes.text(
+            position + 1.2,
+            position,
+            label,
+            va="center",
+            fontsize=7,
+            color=colour,
+            weight=weight,
+            parse_math=False,
+        )
         for need in _nearest(plan, name, working):
-            line = _DECIDES if (need, name) in pairwise(longest) else _WAITS
-            axes.plot([place[need], place[need], at], [place[need], at, at], ".-", markevery=[1], **line)
-    axes.set(xlim=(-1, width / STEP_INCHES - 3), ylim=(len(place), -1))
+            line = _DECIDES if (need, name) in pairwise(critical) else _WAITS
+            axes.plot(
+                [positions[need], positions[need], position],
+                [positions[need], position, position],
+                ".-",
+                markevery=[1],
+                **line,
+            )
+    axes.set(xlim=(-1, width / STEP_INCHES - 3), ylim=(len(positions), -1))
     axes.set_axis_off()
     end = max((end for _, end in schedule(plan).values()), default=0.0)
     title = f"{plan.name}: step dependencies, critical path about {seconds(end)}"
@@ -69,6 +90,6 @@ def plot_steps(plan: Plan, ax: Axes | None = None) -> Figure:
 
 
 def _nearest(plan: Plan, step: str, shown: set[str]) -> list[str]:
-    """Gives the shown steps that one waits for, without those that it waits for through another of them."""
+    """Return the step's ancestors among `shown`, omitting those implied transitively."""
     before = plan.ancestors(step) & shown
-    return sorted(before.difference(*(plan.ancestors(one) for one in before)))
+    return sorted(before.difference(*(plan.ancestors(ancestor) for ancestor in before)))

@@ -1,4 +1,4 @@
-"""The axis of time in a unit that a person reads, and the stretch of a history in which something happens."""
+"""Figure setup, time axis formatting and automatic zoom for timeline plots."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 MARGIN = 0.12
-"""What is shown before the first change and after the last one, as a share of what lies between them."""
+"""Padding before the first change and after the last, as a fraction of the time between them."""
 WORTH_IT = 0.6
-"""A stretch longer than this share of the history is shown with all of it."""
+"""Do not zoom if the result would cover more than this fraction of the timeline."""
 INSTANT, AROUND = 0.002, 0.05
-"""What is shorter than this share is one moment, which is shown with that much around it."""
+"""Changes within `INSTANT_FRACTION` of the timeline count as one instant and are padded by `INSTANT_MARGIN` of it."""
 _STEPS = (
     0.1,
     0.2,
@@ -46,27 +46,27 @@ _STEPS = (
 
 
 def busy_span(timelines: Sequence[Timeline], lanes: Sequence[str]) -> tuple[float, float]:
-    """Gives the stretch outside of which nothing changes in these lanes; all of it where that is most of it."""
+    """Return the time range that contains all changes in `lanes`, or the full range if zooming gains little."""
     end = max((t.horizon for t in timelines), default=0.0) or 1.0
     shown = set(lanes)
-    changes = [e.time for t in timelines for e in t.events if e.kind == "fault"]
+    changes = [event.time for t in timelines for event in t.events if event.kind == "fault"]
     for timeline in timelines:
-        for i in timeline.intervals:
-            if i.component in shown and i.state is not State.UP:
-                changes += [time for time in (i.start, i.end) if 0 < time < timeline.horizon]
+        for interval in timeline.intervals:
+            if interval.component in shown and interval.state is not State.UP:
+                changes += [time for time in (interval.start, interval.end) if 0 < time < timeline.horizon]
     inside = [time for time in changes if 0 <= time <= end]
     if not inside:
         return 0.0, end
     first = min(inside)
     last = max(inside)
-    apart = last - first > INSTANT * end
-    room = max(1.0, MARGIN * (last - first)) if apart else AROUND * end
-    found = max(0.0, first - room), min(end, last + room)
-    return found if found[1] - found[0] <= WORTH_IT * end else (0.0, end)
+    is_spread_out = last - first > INSTANT * end
+    padding = max(1.0, MARGIN * (last - first)) if is_spread_out else AROUND * end
+    span = max(0.0, first - padding), min(end, last + padding)
+    return span if span[1] - span[0] <= WORTH_IT * end else (0.0, end)
 
 
 def canvas(ax: Axes | None, inches: tuple[float, float]) -> tuple[Figure, Axes]:
-    """Gives the axes to draw on and their figure; a new one where none are given."""
+    """Return `ax` with its figure, or create both if `ax` is None."""
     if ax is not None:
         figure: Any = ax.figure
         return figure, ax
@@ -77,36 +77,40 @@ def canvas(ax: Axes | None, inches: tuple[float, float]) -> tuple[Figure, Axes]:
 
 
 def time_axis(axes: Axes, start: float, end: float, label: str = "", *, of: float = 0.0) -> None:
-    """Ticks at round times in one unit that a person reads: seconds, m:ss, or hours.
-
-    Parameters
-    ----------
-    of
-        The length of the whole history where only a stretch of it is shown: the axis says so.
-    """
+    """Place ticks at round times in a suitable unit. If zoomed in, pass the full length as `total_s` for the label."""
     from matplotlib.ticker import FuncFormatter, MultipleLocator
 
-    shown = max(end - start, 1e-9)
-    step = next((s for s in _STEPS if shown / s <= 12), math.ceil(shown / 12 / 86400) * 86400)
+    span_s = max(end - start, 1e-9)
+    step = next(
+        (candidate for candidate in _STEPS if span_s / candidate <= 12),
+        math.ceil(span_s / 12 / 86400) * 86400,
+    )
     axes.xaxis.set_major_locator(MultipleLocator(step))
-    axes.xaxis.set_major_formatter(FuncFormatter(lambda t, _: _tick(t, shown)))
-    unit = "seconds" if shown < 120 else "min:s" if shown < 7200 else "h:min" if shown < 2 * 86400 else "days"
-    part = (
+    axes.xaxis.set_major_formatter(FuncFormatter(lambda t, _: _tick(t, span_s)))
+    if span_s < 120:
+        unit = "seconds"
+    elif span_s < 7200:
+        unit = "min:s"
+    elif span_s < 2 * 86400:
+        unit = "h:min"
+    else:
+        unit = "days"
+    zoom_note = (
         f" - zoomed in: {duration(round(end - start))} of {duration(of)}, no changes outside this range"
         if of
         else ""
     )
-    axes.set_xlabel(f"{label or 'time since the start'} [{unit}]{part}", fontsize=8.5, color=MUTED)
+    axes.set_xlabel(f"{label or 'time since the start'} [{unit}]{zoom_note}", fontsize=8.5, color=MUTED)
     axes.tick_params(axis="x", labelsize=8.5, colors=MUTED)
 
 
 def _tick(time: float, shown: float) -> str:
     sign = "-" if time < -1e-9 else ""
-    t = abs(time)
+    seconds = abs(time)
     if shown < 120:
-        return f"{sign}{t:g}"
+        return f"{sign}{seconds:g}"
     if shown < 7200:
-        return f"{sign}{round(t) // 60}:{round(t) % 60:02d}"
+        return f"{sign}{round(seconds) // 60}:{round(seconds) % 60:02d}"
     if shown < 2 * 86400:
-        return f"{sign}{round(t) // 3600}:{round(t) % 3600 // 60:02d}"
-    return f"{sign}{t / 86400:g}"
+        return f"{sign}{round(seconds) // 3600}:{round(seconds) % 3600 // 60:02d}"
+    return f"{sign}{seconds / 86400:g}"

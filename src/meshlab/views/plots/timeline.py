@@ -1,4 +1,4 @@
-"""Swim lanes: histories of one cluster side by side, one band per component, one row per history."""
+"""Swimlane plots of component states, with a lane per component and a row per timeline."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ LETTERS: dict[State, str] = {
     State.BOOTING: "B",
     State.SYNCING: "Y",
 }
-"""One letter per state, printed in every stretch that has room for it; `up` needs none."""
+"""The letter printed in each interval that is wide enough."""
 
 ROW = 0.36
-"""Height of one history's row, in the units in which a component's band without padding is its rows."""
+"""Height of a timeline's row, in y-axis units."""
 GAP = 0.34
 WIDE, NAMES = 11.0, 2.0
-"""Inches: of the whole figure, and of that for the names of the lanes."""
+"""The default figure width, and the part reserved for lane labels."""
 
 
 def plot_timeline(
@@ -48,42 +48,41 @@ def plot_timeline(
     inches: float = WIDE,
     ax: Axes | None = None,
 ) -> Figure:
-    """Draws histories side by side: predicted above observed for each component, on one time axis.
+    """Plot timelines on a shared axis, for example predicted above observed for each component.
 
-    A state is told by colour, hatch and letter, so the picture reads in grey; what caused a stretch is written
-    in it where there is room; faults are marked across all lanes, elections and boots on their own lane.
+    States have a colour, hatch and letter, so the plot is legible in greyscale. Intervals show their cause if
+    it fits. Faults are marked across all lanes; elections and boots are marked on their component's lane.
 
     Parameters
     ----------
     timelines
-        One or more histories; their zeros must mean the same instant (`Timeline.shifted` moves one).
+        Timelines that share the same zero time.
     components
-        Which lanes, top to bottom; by default those of which any history says more than ``up``, services
-        first, then machines, and what is left.
+        The lanes, top to bottom. Defaults to services, machines, then other unhealthy components.
     topology
-        Sorts machines by place when it is given.
+        If provided, machines are sorted by role and location.
     span
-        The seconds to show; by default all.
+        The range to show, in seconds. Defaults to the full range.
     now
-        Draws a vertical cursor at this time, in seconds.
+        The time of a vertical cursor, in seconds.
     zoom
-        Shows the stretch in which things happen, where that is much shorter than all; the axis says so.
+        Show only the period with changes, if that is much shorter than the timeline.
     remarks
-        What is said below the names of some lanes.
+        Notes to print under the labels, by component.
     inches
-        How wide it is; letters keep their size.
+        Figure width. Font sizes do not scale with it.
     """
     if not timelines:
         raise ValueError("plot_timeline needs at least one timeline")
     lanes = list(components) if components is not None else default_lanes(timelines, topology)
-    whole = (0.0, max(t.horizon for t in timelines) or 1.0)
-    start, end = span or (busy_span(timelines, lanes) if zoom else whole)
+    full_span = (0.0, max(t.horizon for t in timelines) or 1.0)
+    start, end = span or (busy_span(timelines, lanes) if zoom else full_span)
     height = _height(len(lanes), len(timelines))
     figure, axes = canvas(ax, (inches, height))
     band = len(timelines) * ROW + GAP
-    for place, component in enumerate(lanes):
-        top = place * band
-        if place % 2 == 0:
+    for index, component in enumerate(lanes):
+        top = index * band
+        if index % 2 == 0:
             axes.axhspan(top - GAP / 2, top + band - GAP / 2, color="#f5f7f9", lw=0, zorder=0)
         for row, timeline in enumerate(timelines):
             _lane(axes, timeline, component, top + row * ROW, (start, end))
@@ -93,7 +92,7 @@ def plot_timeline(
             _marks(axes, timeline, component, top + row * ROW, (start, end))
     _faults(axes, timelines, (start, end), len(lanes) * band)
     axes.set_yticks(
-        [place * band + (len(timelines) * ROW) / 2 for place in range(len(lanes))],
+        [index * band + (len(timelines) * ROW) / 2 for index in range(len(lanes))],
         ["\n".join(filter(None, (*lane.split(" — "), (remarks or {}).get(lane)))) for lane in lanes],
         fontsize=9,
         color=INK,
@@ -101,7 +100,7 @@ def plot_timeline(
     axes.tick_params(axis="y", length=0, pad=66 if len(timelines) > 1 else 6)
     axes.set_ylim(max(1, len(lanes)) * band - GAP / 2, -GAP / 2)
     axes.set_xlim(start, end)
-    time_axis(axes, start, end, of=whole[1] if (start, end) != whole else 0.0)
+    time_axis(axes, start, end, of=full_span[1] if (start, end) != full_span else 0.0)
     if now is not None:
         axes.axvline(now, color=INK, lw=1.2, zorder=6)
     for side in ("top", "right", "left"):
@@ -113,26 +112,25 @@ def plot_timeline(
 
 
 def default_lanes(timelines: Sequence[Timeline], topology: Topology | None = None) -> list[str]:
-    """Gives the components worth a lane: services, then machines by place, then whatever else was not well."""
-    every = {c for t in timelines for c in t.components}
-    troubled = {i.component for t in timelines for i in t.intervals if i.state is not State.UP}
-    services = [s for s in (topology.service_names if topology else SERVICES) if s in every]
+    """Return up to 40 components to plot: services, machines, then other unhealthy components."""
+    all_names = {c for t in timelines for c in t.components}
+    unhealthy = {
+        interval.component for t in timelines for interval in t.intervals if interval.state is not State.UP
+    }
+    services = [s for s in (topology.service_names if topology else SERVICES) if s in all_names]
     if topology:
-        harm = {name: (sum(t.downtime(name) for t in timelines), name in troubled) for name in services}
-        services = most_affected(topology, harm)
-        troubled -= harm.keys()
-    machines = (
-        [
-            m.name
-            for m in sorted(topology.machines, key=lambda m: (m.role, m.site, m.zone, m.name))
-            if m.name in every
-        ]
-        if topology
-        else sorted(c for c in every if "-" in c and c.rsplit("-", 1)[1].isdigit())
-    )
+        impact = {name: (sum(t.downtime(name) for t in timelines), name in unhealthy) for name in services}
+        services = most_affected(topology, impact)
+        unhealthy -= impact.keys()
+        ordered = sorted(
+            topology.machines, key=lambda machine: (machine.role, machine.site, machine.zone, machine.name)
+        )
+        machines = [machine.name for machine in ordered if machine.name in all_names]
+    else:
+        machines = sorted(name for name in all_names if "-" in name and name.rsplit("-", 1)[1].isdigit())
     known = set(services) | set(machines)
-    rest = sorted(c for c in troubled if c not in known)
-    lanes = services + [m for m in machines if m in troubled or len(machines) <= 8] + rest
+    rest = sorted(c for c in unhealthy if c not in known)
+    lanes = services + [m for m in machines if m in unhealthy or len(machines) <= 8] + rest
     return lanes[:40]
 
 
@@ -144,7 +142,7 @@ def _lane(axes: Axes, timeline: Timeline, component: str, y: float, span: tuple[
     from matplotlib.patches import Rectangle
 
     start, end = span
-    known = timeline.of(component)
+    intervals = timeline.of(component)
     last = min(end, timeline.horizon)
     axes.add_patch(
         Rectangle(
@@ -158,7 +156,7 @@ def _lane(axes: Axes, timeline: Timeline, component: str, y: float, span: tuple[
             zorder=1,
         )
     )
-    for interval in known:
+    for interval in intervals:
         left = max(interval.start, start)
         right = min(interval.end, end)
         if right <= left:
@@ -167,36 +165,36 @@ def _lane(axes: Axes, timeline: Timeline, component: str, y: float, span: tuple[
             _write(axes, interval, left, right - left, y, end - start)
             continue
         style = look(interval.state)
-        troubled = interval.state is not State.UP
-        width = max(right - left, (end - start) * 0.0022)  # a second's outage must still be seen in an hour
+        unhealthy = interval.state is not State.UP
+        width = max(right - left, (end - start) * 0.0022)  # keep brief outages visible
         axes.add_patch(
             Rectangle(
-                (left, y), width, ROW * 0.9, fc=style.colour, ec=style.text if troubled else "#8fc4ad",
-                hatch=style.hatch, lw=0.6, zorder=3 if troubled else 2,
+                (left, y), width, ROW * 0.9, fc=style.colour, ec=style.text if unhealthy else "#8fc4ad",
+                hatch=style.hatch, lw=0.6, zorder=3 if unhealthy else 2,
             )
         )  # fmt: skip
         _write(axes, interval, left, width, y, end - start)
 
 
 def _write(axes: Axes, interval: Interval, left: float, width: float, y: float, shown: float) -> None:
-    """The letter of a state, then its length where it was an outage, then its cause: as much as there is room for."""
-    share = width / shown
+    """Write as much as fits of the state's letter, the outage duration and the cause."""
+    fraction = width / shown
     if _absent(interval):
-        if share > 0.12:
+        if fraction > 0.12:
             axes.text(
                 left + shown * 0.004, y + ROW * 0.43, NOT_THERE_YET, va="center", fontsize=6.9, color=MUTED, zorder=5
             )  # fmt: skip
         return
     letter = LETTERS[interval.state]
-    if not letter or share < 0.010:
+    if not letter or fraction < 0.010:
         return
-    room = int(share * 125 * _narrower(axes)) - 2
+    max_chars = int(fraction * 125 * _narrower(axes)) - 2
     parts = [letter]
     if not interval.state.serving:
         parts.append(duration(interval.length))
-    text = " ".join(parts) if len(" ".join(parts)) <= room else letter
-    if interval.cause and room > len(text) + 12:
-        text = _short(f"{text} · {interval.cause}", room)
+    text = " ".join(parts) if len(" ".join(parts)) <= max_chars else letter
+    if interval.cause and max_chars > len(text) + 12:
+        text = _short(f"{text} · {interval.cause}", max_chars)
     style = STATES[interval.state]
     axes.text(
         left + shown * 0.004, y + ROW * 0.43, text, va="center", ha="left", fontsize=6.9, color=style.text, zorder=5,
@@ -205,13 +203,13 @@ def _write(axes: Axes, interval: Interval, left: float, width: float, y: float, 
 
 
 def _narrower(axes: Axes) -> float:
-    """Gives the share of the usual room for words that the lanes of this figure have."""
+    """Return the width of the lanes relative to the default, between 0.5 and 1."""
     inches = float(axes.figure.bbox.width / axes.figure.dpi)
     return min(1.0, max(0.5, (inches - NAMES) / (WIDE - NAMES)))
 
 
 def _absent(interval: Interval) -> bool:
-    """Whether a component was not made yet: that is no failure, and is drawn as nothing."""
+    """Return whether the component does not exist yet. This is not a failure, so it is left blank."""
     return interval.cause == NOT_THERE_YET
 
 
@@ -223,27 +221,34 @@ def _row_name(axes: Axes, timeline: Timeline, y: float) -> None:
 
 
 def _marks(axes: Axes, timeline: Timeline, component: str, y: float, span: tuple[float, float]) -> None:
-    """Elections and boots: a small mark on the lane they belong to."""
+    """Mark elections and boots on the component's row."""
     points = [
-        e for e in timeline.events
-        if e.component == component and e.kind not in ("fault", "leader") and span[0] <= e.time <= span[1]
+        event for event in timeline.events
+        if event.component == component and event.kind not in ("fault", "leader") and span[0] <= event.time <= span[1]
     ]  # fmt: skip
     if points:
         axes.plot(
-            [e.time for e in points], [y + ROW * 0.88] * len(points), ls="none", marker="^", ms=5,
+            [event.time for event in points], [y + ROW * 0.88] * len(points), ls="none", marker="^", ms=5,
             color=INK, mec="white", mew=0.5, zorder=7, clip_on=False,
         )  # fmt: skip
 
 
 def _faults(axes: Axes, timelines: Iterable[Timeline], span: tuple[float, float], depth: float) -> None:
-    """Faults: a line across all lanes with its name above; what lies too near to the last is put with it."""
-    faults = sorted({(round(e.time, 2), e.text) for t in timelines for e in t.events if e.kind == "fault"})
-    shown = span[1] - span[0]
+    """Draw a labelled line across all lanes for each fault, merging labels that would overlap."""
+    faults = sorted(
+        {
+            (round(event.time, 2), event.text)
+            for timeline in timelines
+            for event in timeline.events
+            if event.kind == "fault"
+        }
+    )
+    span_s = span[1] - span[0]
     groups: list[tuple[float, list[str]]] = []
     for time, text in faults:
         if not span[0] <= time <= span[1]:
             continue
-        if groups and time - groups[-1][0] < shown * _room(groups[-1][1][0]) / _narrower(axes):
+        if groups and time - groups[-1][0] < span_s * _room(groups[-1][1][0]) / _narrower(axes):
             groups[-1][1].append(text)
         else:
             groups.append((time, [text]))
@@ -252,16 +257,16 @@ def _faults(axes: Axes, timelines: Iterable[Timeline], span: tuple[float, float]
         )
     for time, texts in groups:
         rest = f" (+{len(texts) - 1})" if len(texts) > 1 else ""
-        right = time > span[0] + shown * 0.7
+        align_right = time > span[0] + span_s * 0.7
         axes.annotate(
-            "▼ " + _short(texts[0], 46) + rest if not right else _short(texts[0], 46) + rest + " ▼",
-            (time, 1.0), xycoords=("data", "axes fraction"), xytext=(5 if right else -5, 3),
-            textcoords="offset points", ha="right" if right else "left", va="bottom", fontsize=8, color="#b00020",
+            "▼ " + _short(texts[0], 46) + rest if not align_right else _short(texts[0], 46) + rest + " ▼",
+            (time, 1.0), xycoords=("data", "axes fraction"), xytext=(5 if align_right else -5, 3),
+            textcoords="offset points", ha="right" if align_right else "left", va="bottom", fontsize=8, color="#b00020",
         )  # fmt: skip
 
 
 def _room(text: str) -> float:
-    """The share of the axis that the name of a fault takes, with what may be said behind it."""
+    """Return the fraction of the axis needed for a fault label and its count suffix."""
     return (min(len(text), 46) + 8) / 150
 
 
@@ -281,8 +286,13 @@ def _legend(
     from matplotlib.patches import Patch
 
     shown = set(lanes)
-    told = [i for t in timelines for i in t.intervals if i.component in shown and i.start < span[1]]
-    states = {i.state for i in told if not _absent(i)}
+    intervals = [
+        interval
+        for t in timelines
+        for interval in t.intervals
+        if interval.component in shown and interval.start < span[1]
+    ]
+    states = {interval.state for interval in intervals if not _absent(interval)}
     handles: list[Any] = []
     for state in sorted(states, key=lambda s: s.severity):
         style = look(state)
@@ -290,13 +300,13 @@ def _legend(
         handles.append(
             Patch(fc=style.colour, ec=style.text, hatch=style.hatch, lw=0.5, label=f"{state}{letter}")
         )
-    words = ["no data"] if any(not t.of(lane) for t in timelines for lane in lanes) else []
-    words += [NOT_THERE_YET] if any(map(_absent, told)) else []
-    if words:
-        handles.append(Patch(fc="none", ec=MUTED, ls=(0, (2, 2)), lw=0.5, label=", ".join(words)))
+    blank_labels = ["no data"] if any(not t.of(lane) for t in timelines for lane in lanes) else []
+    blank_labels += [NOT_THERE_YET] if any(map(_absent, intervals)) else []
+    if blank_labels:
+        handles.append(Patch(fc="none", ec=MUTED, ls=(0, (2, 2)), lw=0.5, label=", ".join(blank_labels)))
     if _has_marks(timelines, shown):
         handles.append(Line2D([], [], ls="none", marker="^", color=INK, label="election, boot"))
-    if any(e.kind == "fault" for t in timelines for e in t.events):
+    if any(event.kind == "fault" for t in timelines for event in t.events):
         handles.append(Line2D([], [], color="#b00020", ls=(0, (4, 2)), lw=1.1, label="fault"))
     if handles:
         axes.legend(
@@ -308,5 +318,7 @@ def _legend(
 
 def _has_marks(timelines: Sequence[Timeline], lanes: set[str]) -> bool:
     return any(
-        e.component in lanes and e.kind not in ("fault", "leader") for t in timelines for e in t.events
+        event.component in lanes and event.kind not in ("fault", "leader")
+        for t in timelines
+        for event in t.events
     )

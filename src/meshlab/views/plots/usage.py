@@ -55,39 +55,46 @@ def _draw(ax: Axes, row: UsageRow, horizon: float, growth: float) -> None:
     import numpy as np
     from matplotlib import dates
 
-    found = row.measurement
+    measurement = row.measurement
     trend = row.measurement.trend
-    left = _days_left(row, growth)
-    top = max(row.limit or 0.0, *found.values)
-    sizes = ("TiB", 2**40) if top >= 2**41 else ("GiB", 2**30) if top >= 2**30 else ("MiB", 2**20)
-    unit, scale = ("cores", 1) if found.resource == "cores" else sizes
-    times = np.array(found.times).astype("datetime64[s]")
+    days_left = _days_left(row, growth)
+    top = max(row.limit or 0.0, *measurement.values)
+    if top >= 2**41:
+        sizes = ("TiB", 2**40)
+    elif top >= 2**30:
+        sizes = ("GiB", 2**30)
+    else:
+        sizes = ("MiB", 2**20)
+    unit, scale = ("cores", 1) if measurement.resource == "cores" else sizes
+    times = np.array(measurement.times).astype("datetime64[s]")
     marker = "." if len(times) < 40 else ""
-    ax.plot(times, np.array(found.values) / scale, color=style.INK, lw=0.9, marker=marker, label="measured")
-    answer = "too little history to forecast"
+    ax.plot(
+        times, np.array(measurement.values) / scale, color=style.INK, lw=0.9, marker=marker, label="measured"
+    )
+    subtitle = "too little history to forecast"
     if trend.fitted:
-        ahead = (
-            max(1.2 * left, trend.history_days / 2)
-            if left <= horizon
+        forecast_days = (
+            max(1.2 * days_left, trend.history_days / 2)
+            if days_left <= horizon
             else min(horizon, 3 * trend.history_days)
         )
-        days = np.linspace(0, min(ahead, 36_525), 50)
+        days = np.linspace(0, min(forecast_days, 36_525), 50)
         low, mid, high = np.array([trend.interval(day * growth) for day in days]).T / scale
         future = (trend.end + days * 86_400).astype("datetime64[s]")
         ax.plot(future, mid, color="#35618f", ls="--", label="forecast peak")
         ax.fill_between(future, low, high, color="#c5d6e6", lw=0, label="90 % interval")
-        answer = (
+        subtitle = (
             "lasts beyond the horizon"
             if row.limit
             else f"{trend.slope * growth * 30.4 / scale:+.2g} {unit} per month"
         )
-        if left <= min(horizon, 36_525):
-            answer = f"full around {(datetime.fromtimestamp(trend.end, UTC) + timedelta(left)).date()}"
+        if days_left <= min(horizon, 36_525):
+            subtitle = f"full around {(datetime.fromtimestamp(trend.end, UTC) + timedelta(days_left)).date()}"
     if row.limit:
         ax.axhline(row.limit / scale, color="#b3261e", lw=1.4, label="limit")
     ax.set_ylim(0, 1.15 * top / scale if row.limit else None)
     ax.set_ylabel(unit)
-    ax.set_title(f"{row.label[:60]}\n{answer}", loc="left", fontsize=10, parse_math=False)
+    ax.set_title(f"{row.label[:60]}\n{subtitle}", loc="left", fontsize=10, parse_math=False)
     locator = dates.AutoDateLocator(minticks=3, maxticks=8)  # type: ignore[no-untyped-call]
     ax.xaxis.set_major_locator(locator)
     ax.xaxis.set_major_formatter(dates.ConciseDateFormatter(locator))  # type: ignore[no-untyped-call]

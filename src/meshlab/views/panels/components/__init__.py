@@ -1,1 +1,1 @@
-"""Parts that panels share: the gate of a call, the pulse of the kernel, bars, later work."""
+"""Widgets and utilities shared by the panels. Start with `panel`, which defines their base class."""

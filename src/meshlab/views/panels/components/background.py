@@ -1,4 +1,4 @@
-"""Slow answers worked out behind a fast panel: the newest question only, in a thread of its own."""
+"""Background computation that keeps a panel responsive."""
 
 from __future__ import annotations
 
@@ -6,29 +6,29 @@ import threading
 from collections.abc import Callable
 from typing import Generic, TypeVar
 
-Asked = TypeVar("Asked")
-Drawn = TypeVar("Drawn")
+RequestT = TypeVar("RequestT")
+ResultT = TypeVar("ResultT")
 
 
-class Later(Generic[Asked, Drawn]):
-    """Answers what was asked last; what is overtaken while another is worked out is never begun, nor shown.
+class Later(Generic[RequestT, ResultT]):
+    """Computes the latest request in a thread. Superseded requests are skipped, or their results discarded.
 
     Parameters
     ----------
-    draw
-        Works out the answer, a picture mostly; the slow part. What it is asked holds all that it depends on.
+    compute
+        The slow function, usually a plot. Its argument must contain everything that the result depends on.
     show
-        Puts it on the screen. Nobody can ask while it does, so that an answer never stands beside a newer question.
-    turn
-        The lock of the panel: it is held while an answer is shown, and not while it is worked out.
-    fail
-        Told what either of them raised; `settle` raises it too.
+        Displays a result. Submissions block meanwhile, so a result is never shown after a newer request.
+    lock
+        The panel's lock, acquired for `show` but not for `compute`.
+    on_error
+        Receives exceptions from `compute` or `show`. `wait_until_idle` also raises them.
     """
 
     def __init__(
         self,
-        draw: Callable[[Asked], Drawn],
-        show: Callable[[Drawn], None],
+        draw: Callable[[RequestT], ResultT],
+        show: Callable[[ResultT], None],
         turn: threading.RLock | None = None,
         fail: Callable[[Exception], None] = lambda _: None,
     ) -> None:
@@ -36,12 +36,12 @@ class Later(Generic[Asked, Drawn]):
         self._show = show
         self._fail = fail
         self._changed = threading.Condition(turn or threading.RLock())
-        self._asked: list[Asked] = []
+        self._asked: list[RequestT] = []
         self._busy = False
         self.failed: Exception | None = None
 
-    def ask(self, what: Asked) -> None:
-        """Asks, in place of anything that was asked for and not begun."""
+    def ask(self, what: RequestT) -> None:
+        """Queue a request, replacing any that has not started."""
         with self._changed:
             self._asked[:] = [what]
             self.failed = None
@@ -50,7 +50,7 @@ class Later(Generic[Asked, Drawn]):
                 threading.Thread(target=self._work, name="meshlab-later", daemon=True).start()
 
     def settle(self, seconds: float = 60.0) -> bool:
-        """Waits until what was asked for is shown; says whether it is. Raises what drawing raised."""
+        """Wait until the latest result is shown; return False on timeout. Re-raise any error from the worker."""
         with self._changed:
             done = self._changed.wait_for(lambda: not self._busy, seconds)
             failed, self.failed = self.failed, None
@@ -65,16 +65,16 @@ class Later(Generic[Asked, Drawn]):
                     self._busy = False
                     self._changed.notify_all()
                     return
-                what = self._asked.pop()
+                request = self._asked.pop()
             try:
-                self._answer(what)
+                self._answer(request)
             except Exception as error:
                 with self._changed:
                     self.failed = error
                     self._fail(error)
 
-    def _answer(self, what: Asked) -> None:
-        drawn = self._draw(what)
+    def _answer(self, what: RequestT) -> None:
+        result = self._draw(what)
         with self._changed:
             if not self._asked:
-                self._show(drawn)
+                self._show(result)

@@ -1,4 +1,4 @@
-"""What the break panel can break: each a fault of the embedded cluster, with the words for it."""
+"""The emulator faults offered by `BreakPanel`, with their labels."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from meshlab.model import Link, Topology
 from meshlab.model.units import duration
 
 SLOWER_S, LOSS = 0.2, 0.02
-"""One way, and the share of packets, of a way that gets slow."""
+"""Extra one-way latency and packet loss ratio of a degraded link."""
 
 
 @dataclass(frozen=True)
 class Blow:
-    """One fault: what is asked of the embedded cluster, and how a button, a list and a status say it."""
+    """A selectable fault: its labels and the request body for the emulator's control API."""
 
     title: str
     words: str
@@ -23,7 +23,7 @@ class Blow:
 
 
 def blows(topology: Topology, victim: str) -> tuple[Blow, ...]:
-    """Gives what can be broken: a machine, or the ways between the sites.
+    """Return the faults available for the machine `victim` and for each inter-site link.
 
     Raises
     ------
@@ -31,7 +31,7 @@ def blows(topology: Topology, victim: str) -> tuple[Blow, ...]:
         There is no such machine.
     """
     topology.machine(victim)
-    found = [
+    options = [
         Blow(
             f"{victim} loses power",
             f"power off {victim}",
@@ -49,15 +49,20 @@ def blows(topology: Topology, victim: str) -> tuple[Blow, ...]:
     for link in topology.of(Link):
         if link.a == link.b:
             continue
-        ends = {"a": link.a, "b": link.b}
-        way = f"{link.a} - {link.b}"
-        found += [
-            Blow(f"link {way} is cut", f"cut {way}", f"{way} is cut", {"fault": "partition"} | ends),
+        endpoints = {"a": link.a, "b": link.b}
+        link_name = f"{link.a} - {link.b}"
+        options += [
             Blow(
-                f"link {way} gets {slower}, with {LOSS:.0%} packet loss",
-                f"slow {way}",
-                f"{way} is {slower}",
-                {"fault": "degrade", "latency": SLOWER_S, "loss": LOSS} | ends,
+                f"link {link_name} is cut",
+                f"cut {link_name}",
+                f"{link_name} is cut",
+                {"fault": "partition"} | endpoints,
+            ),
+            Blow(
+                f"link {link_name} gets {slower}, with {LOSS:.0%} packet loss",
+                f"slow {link_name}",
+                f"{link_name} is {slower}",
+                {"fault": "degrade", "latency": SLOWER_S, "loss": LOSS} | endpoints,
             ),
         ]
-    return tuple(found)
+    return tuple(options)

@@ -1,4 +1,4 @@
-"""Where a plan will be applied: the target, AWS account and mode shown beside the approval."""
+"""The target, AWS account and mode displayed next to a plan's approval prompt."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The gate between a panel and the cells below it: they need what a person does in the panel first."""
+"""Stopping a notebook until the user has completed an action in a panel."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ if TYPE_CHECKING:
     from meshlab.live.target import Target
 
 BEFOREHAND = "MESHLAB_APPROVE"
-"""The environment variable by which whoever runs a notebook without a browser approves what it does."""
+"""Pre-approves changes when a notebook runs without a browser."""
 
 
 class NotYet(MeshlabError):
-    """The cells below wait for a person; the text says what to do in the panel. A notebook stops here, calmly."""
+    """A panel is waiting for user action. Notebooks show the instructions without a traceback."""
 
     def _render_traceback_(self) -> list[str]:
         return [f"○ {self}"]
 
 
 def approved_beforehand(target: Target) -> bool:
-    """Whether the changes were approved from outside: only ever for an embedded cluster, by naming it."""
+    """Return whether ``MESHLAB_APPROVE`` names this target. Real clusters are never pre-approved."""
     return not target.real and os.environ.get(BEFOREHAND) == target.name

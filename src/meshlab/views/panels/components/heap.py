@@ -1,4 +1,4 @@
-"""The heap set aside while an answer is made, so that no collection of the whole of it falls into the answer."""
+"""Avoidance of full garbage collections during panel updates."""
 
 from __future__ import annotations
 
@@ -9,14 +9,13 @@ from contextlib import contextmanager
 
 @contextmanager
 def set_aside() -> Iterator[None]:
-    """Keeps Python's cyclic garbage collector to what is made meanwhile.
+    """Limit the cyclic garbage collector to objects created inside the block.
 
-    Notes
-    -----
-    A full collection walks every object there is: 160,000 once the libraries are loaded, 65 to 85 ms, four times
-    as long as the answer that it falls into. ``gc.freeze`` and ``gc.unfreeze`` only splice lists (microseconds).
-    Nothing is lost: what was set aside is in the oldest generation afterwards, and the next full collection, between
-    two answers, looks at it. A heap that the program has frozen for itself is left as it is.
+    A full collection visits about 160,000 objects once the libraries are loaded. That takes 65 to 85 ms, four
+    times as long as a panel update. ``gc.freeze`` and ``gc.unfreeze`` only splice lists and take microseconds.
+
+    Nothing leaks: unfrozen objects return to the oldest generation for the next full collection. If the
+    application has already frozen the heap, this does nothing.
     """
     if gc.get_freeze_count():
         yield

@@ -1,4 +1,4 @@
-"""What every panel is: one widget, one thing at a time, and its answer in plain HTML where there is no kernel."""
+"""The base class of notebook panels, and helpers for updating them safely from several threads."""
 
 from __future__ import annotations
 
@@ -14,23 +14,19 @@ ADVICE = (
     "Reload the page to reconnect if the kernel is still running. Otherwise select this cell, "
     "choose Run > Run All Above Selected Cell, then run this cell."
 )
-"""What to do with a panel whose kernel does not answer: its cell alone knows nothing of the names made above it."""
+"""Shown when the kernel is unresponsive. The cells above must rerun because they define the panel's inputs."""
 
 STALE = "meshlab-stale"
-"""The CSS class of a picture that is not yet that of the words beside it."""
+"""Marks output that is being recomputed."""
 
 Method = TypeVar("Method", bound=Callable[..., Any])
 
 
 class Panel:
-    """The frame of a panel.
+    """An interactive widget with a static HTML fallback for saved notebooks.
 
-    Notes
-    -----
-    The browser's messages may arrive in several threads at once: JupyterLab sends them over subshells of the kernel.
-    So whatever a control calls, and whatever changes what is shown, goes through :func:`in_turn`; what takes longer
-    than a moment is given to :class:`~meshlab.views.panels.components.background.Later`, which answers the newest
-    question only.
+    JupyterLab delivers widget messages through kernel subshells, so callbacks may run concurrently. Decorate
+    callbacks and methods that change the display with `synchronized`. Run slow work in a `LatestRequestWorker`.
     """
 
     name = ""
@@ -50,9 +46,9 @@ class Panel:
         with self._turn:
             if self._whole is None:
                 self._pulse = Pulse(self.advice(), self.regions())
-                whole = ipywidgets.VBox([self._pulse, *self._build()])
-                whole.add_class(PANEL).add_class(self.name)
-                self._whole = whole
+                container = ipywidgets.VBox([self._pulse, *self._build()])
+                container.add_class(PANEL).add_class(self.name)
+                self._whole = container
                 self._refresh()
             return self._whole
 
@@ -72,27 +68,27 @@ class Panel:
         raise NotImplementedError
 
     def _refresh(self) -> None:
-        """Puts on the screen how things stand; does nothing where nothing is displayed."""
+        """Update the widgets from the current state, if the panel is displayed."""
         raise NotImplementedError
 
     def _repr_mimebundle_(self, **_: Any) -> Any:
         with self._turn:
-            shown = {"text/plain": repr(self), "text/html": self.html()}
-        return self.widget()._repr_mimebundle_() | shown
+            fallbacks = {"text/plain": repr(self), "text/html": self.html()}
+        return self.widget()._repr_mimebundle_() | fallbacks
 
 
 def in_turn(method: Method) -> Method:
-    """Lets the calls of a panel's methods wait for each other."""
+    """Decorate a panel method to run under the panel's lock."""
 
     @wraps(method)
-    def alone(self: Panel, *args: Any, **kwargs: Any) -> Any:
+    def wrapper(self: Panel, *args: Any, **kwargs: Any) -> Any:
         with self._turn:
             return method(self, *args, **kwargs)
 
-    return cast("Method", alone)
+    return cast("Method", wrapper)
 
 
 def put(widget: Any, value: str) -> None:
-    """Changes what an HTML widget shows, where it is another text: equal ones would be sent again."""
+    """Set an HTML widget's value only if it differs, to avoid resending it to the browser."""
     if widget.value != value:
         widget.value = value

@@ -1,9 +1,10 @@
-"""The pulse of a panel: the kernel beats once a second; without it the browser greys the panel and says so.
+"""A kernel heartbeat that lets the browser detect a disconnected panel.
 
-After a kernel's end, widgets stay on the screen, look alive and drop every click. So each panel holds a `Pulse`:
-its JavaScript (bundled, no network) hears the beats, and after three seconds without a message of that kernel disables
-the panel's controls and says how to go on; when the beat returns, it undoes that. It also names slider handles for
-screen readers, which the sliders themselves do not, and lets a keyboard reach what scrolls.
+When a kernel dies, its widgets stay on screen but ignore clicks. Each panel therefore contains a
+`KernelHeartbeat`. After three seconds without a kernel message, its bundled JavaScript disables the controls
+and shows reconnection instructions until the heartbeat resumes.
+
+The script also labels slider handles for screen readers and makes scrollable regions keyboard-accessible.
 """
 
 from __future__ import annotations
@@ -18,7 +19,6 @@ import traitlets
 
 BEAT_S = 1.0
 PANEL = "meshlab-panel"
-"""The CSS class of every panel."""
 _HERE = Path(__file__).parent
 _ALIVE: weakref.WeakSet[Pulse] = weakref.WeakSet()
 _LOCK = threading.Lock()
@@ -26,23 +26,23 @@ _BEATING = threading.Event()
 
 
 class Pulse(anywidget.AnyWidget):
-    """Sends a beat to the browser every second while it lives.
+    """Sends a heartbeat to the browser every second until closed.
 
     Parameters
     ----------
     advice
-        What to do when the kernel is gone: how to attach again. Plain text, no secret.
+        Plain-text reconnection instructions. Must not contain secrets.
     regions
-        The parts of the panel that scroll, by CSS class, and the name that each has for a screen reader.
+        Accessible labels of the panel's scrollable regions, by CSS class.
     """
 
-    _esm = (_HERE / "pulse.js").read_text(encoding="utf-8")
+    _esm = (_HERE / "heartbeat.js").read_text(encoding="utf-8")
     _css = (_HERE / "panels.css").read_text(encoding="utf-8")
     panel = traitlets.Unicode(PANEL).tag(sync=True)
     advice = traitlets.Unicode("").tag(sync=True)
     regions = traitlets.Dict().tag(sync=True)
     kernel = traitlets.Unicode("").tag(sync=True)
-    """The session of the kernel: every message that carries it counts as a beat; that of its successor does not."""
+    """The kernel's session id. Any message with this id counts as a heartbeat; a restarted kernel has another id."""
 
     def __init__(self, advice: str, regions: Mapping[str, str] | None = None) -> None:
         super().__init__(advice=advice, regions=dict(regions or {}), kernel=_session())
@@ -61,14 +61,14 @@ def _session() -> str:
 
 
 def _beat() -> None:
-    """Beats for all pulses until none is left. A message, not a trait: nothing of it is saved."""
+    """Send heartbeats until all widgets are closed. Messages, unlike traits, are not saved in the notebook."""
     pause = threading.Event()
     while not pause.wait(BEAT_S):
         with _LOCK:
-            alive = [pulse for pulse in _ALIVE if pulse.comm is not None]
+            alive = [widget for widget in _ALIVE if widget.comm is not None]
             if not alive:
                 _BEATING.clear()
                 return
-        for pulse in alive:
-            pulse.send({"beat": 1})
+        for widget in alive:
+            widget.send({"beat": 1})
         del alive

@@ -84,17 +84,17 @@ def next_lines(plan: Plan, settled: Collection[str]) -> list[str]:
 def since_then(plan: Plan) -> str:
     """Explain why a cluster that was already brought up has pending changes."""
     first, *more = plan.changes
-    how = "could not be verified" if first in plan.unseen else "needs to run"
+    problem = "could not be verified" if first in plan.unseen else "needs to run"
     others = f" (and {len(more)} more)" if more else ""
-    return f"An earlier run completed, but “{first.title}” {how}{others}."
+    return f"An earlier run completed, but “{first.title}” {problem}{others}."
 
 
 def log_html(plan: Plan, records: Sequence[Record], step: str = "") -> str:
     """Render the latest journal records, newest first. The log of a single step omits its title."""
-    wanted = [record for record in records if step in ("", record.step)][-LOG_LINES:]
+    selected = [record for record in records if step in ("", record.step)][-LOG_LINES:]
     lines = "".join(
         f"<p>{record.time - records[0].time:6.1f} s  {escape(_log_line(plan, record, not step))}</p>"
-        for record in reversed(wanted)
+        for record in reversed(selected)
     )
     if step:  # no role: a screen reader would announce each line twice
         return f'<div class="meshlab-log">{lines}</div>'

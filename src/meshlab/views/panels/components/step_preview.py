@@ -1,4 +1,4 @@
-"""One step of a plan as a person wants to see it before saying yes: why, what, and what the model says it changes."""
+"""The preview of a plan step: its purpose, settings, cost and simulated impact."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from meshlab.provision.plan.step import Step
 
 Change = tuple[str, State, State]
-"""A service, its settled state before a step and after it."""
+"""A service name and its steady state before and after a step."""
 
 
 def _resolved(step: Step, topology: Topology) -> Step:
@@ -33,7 +33,7 @@ def _resolved(step: Step, topology: Topology) -> Step:
 
 
 class Consequences:
-    """What each step changes for the services, by the model: every step is settled with what is down around it.
+    """The predicted effect of each step on the services, given the components that are down at that point.
 
     A bring-up begins with everything down that it will bring up; any other plan begins with everything up.
     """
@@ -51,22 +51,23 @@ class Consequences:
             down = after(_resolved(step, topology), down)
 
     def meanwhile(self, step: Step) -> tuple[Change, ...]:
-        """Gives the services that are in another state while the step works, or in one of its turns."""
+        """Return the service state changes during any stage of the step."""
         before = self._before[step.id]
-        found = dict[Change, None]()
-        for turn in _resolved(step, self._topology).turns:
-            taken = disturbed(turn)
-            found |= dict.fromkeys(self._changes(before, before | taken)) if taken - before else {}
-        return tuple(found)
+        transitions = dict[Change, None]()
+        for stage in _resolved(step, self._topology).turns:
+            disrupted = disturbed(stage)
+            if disrupted - before:
+                transitions |= dict.fromkeys(self._changes(before, before | disrupted))
+        return tuple(transitions)
 
     def afterwards(self, step: Step) -> tuple[Change, ...]:
-        """Gives the services that are in another state once the step is done and things have settled."""
+        """Return the changes in steady state once the step has finished."""
         before = self._before[step.id]
-        then = after(_resolved(step, self._topology), set(before))
-        return self._changes(before, frozenset(then)) if then != before else ()
+        down_after = after(_resolved(step, self._topology), set(before))
+        return self._changes(before, frozenset(down_after)) if down_after != before else ()
 
     def margins(self, step: Step) -> list[str]:
-        """Gives how near each raft group comes to losing its quorum while the step works, all else being up."""
+        """Return each Raft group's quorum margin during the step, assuming no other failures."""
         return [str(margin) for margin in self._verdicts[step.id].margins]
 
     def _changes(self, before: frozenset[str], then: frozenset[str]) -> tuple[Change, ...]:
@@ -78,7 +79,7 @@ class Consequences:
 
 
 INHERITED = ("instance_type", "talos", "volume_gib")
-"""Settings of the steps before it that say what a machine will be."""
+"""Machine settings that are determined by earlier steps."""
 _NAMES = {
     "instance_type": "type",
     "talos": "Talos version",
@@ -90,11 +91,10 @@ _NAMES = {
 }
 _SILENT = ("part", "machine")
 MOST = 8
-"""Settings that are shown of one step; the rest are counted."""
 
 
 def preview_html(plan: Plan, step: Step, consequences: Consequences, topology: Topology) -> str:
-    """Gives a step's preview as HTML: a list of terms, each with its text; what it costs comes early."""
+    """Return a step's preview as an HTML definition list."""
     reason = plan.reasons.get(step.id, "")
     action = str(plan.actions.get(step.id, "not compared yet"))
     entries = [
@@ -129,47 +129,49 @@ def preview_html(plan: Plan, step: Step, consequences: Consequences, topology: T
 
 
 def settings(plan: Plan, step: Step) -> list[str]:
-    """Gives with what a step is done; for a machine also its type, image and disk, which steps before it settle."""
-    found = {key: value for key, value in step.settings.items() if key not in _SILENT}
+    """Format a step's settings. For a machine, include the type, image and disk set by earlier steps."""
+    visible = {key: value for key, value in step.settings.items() if key not in _SILENT}
     if "machine" in step.settings:
-        before = [plan[name].settings for name in _ancestors(plan, step)]
-        inherited = {key: known[key] for known in before for key in INHERITED if key in known}
-        found = {key: inherited[key] for key in INHERITED if key in inherited} | found
-    told = [f"{_NAMES.get(key, key.replace('_', ' '))}: {_value(value)}" for key, value in found.items()]
-    more = len(told) - MOST
-    return told[:MOST] + ([f"and {more} more settings"] if more > 0 else [])
+        ancestors = [plan[name].settings for name in _ancestors(plan, step)]
+        inherited = {key: ancestor[key] for ancestor in ancestors for key in INHERITED if key in ancestor}
+        visible = {key: inherited[key] for key in INHERITED if key in inherited} | visible
+    lines = [f"{_NAMES.get(key, key.replace('_', ' '))}: {_value(value)}" for key, value in visible.items()]
+    more = len(lines) - MOST
+    return lines[:MOST] + ([f"and {more} more settings"] if more > 0 else [])
 
 
 def _ancestors(plan: Plan, step: Step) -> list[str]:
-    """The steps of the same system that come before it, however far."""
-    found: dict[str, None] = {}
-    ahead = list(step.needs)
-    while ahead:
-        name = ahead.pop(0)
-        if name not in found and plan[name].system == step.system:
-            found[name] = None
-            ahead += plan[name].needs
-    return list(found)
+    """Return the step's transitive dependencies within the same system."""
+    visited: dict[str, None] = {}
+    queue = list(step.needs)
+    while queue:
+        name = queue.pop(0)
+        if name not in visited and plan[name].system == step.system:
+            visited[name] = None
+            queue += plan[name].needs
+    return list(visited)
 
 
 def _value(value: object) -> str:
     if isinstance(value, Mapping):
         return f"{len(value)} entries"
     if isinstance(value, (list, tuple)):
-        plain = all(isinstance(one, (str, int, float)) for one in value)
+        plain = all(isinstance(item, (str, int, float)) for item in value)
         return ", ".join(map(str, value)) if plain and len(value) <= 6 else f"{len(value)} items"
     text = {True: "yes", False: "no"}.get(value, str(value)) if isinstance(value, bool) else str(value)
     return text if len(text) <= 120 else f"{text[:119]}…"
 
 
 def _said(consequences: Consequences, step: Step, topology: Topology) -> list[str]:
-    said = [f"during the step, {_change(change)}" for change in consequences.meanwhile(step)]
-    said += [f"afterwards, {_change(change)}" for change in consequences.afterwards(step)]
-    if said:
-        return said
-    waits = [e.component for e in effects_on(step, topology)]
+    lines = [f"during the step, {_change(change)}" for change in consequences.meanwhile(step)]
+    lines += [f"afterwards, {_change(change)}" for change in consequences.afterwards(step)]
+    if lines:
+        return lines
+    affected = [effect.component for effect in effects_on(step, topology)]
     return [
-        f"no service changes yet ({', '.join(waits)} alone is not enough)" if waits else "no service changes"
+        f"no service changes yet ({', '.join(affected)} alone is not enough)"
+        if affected
+        else "no service changes"
     ]
 
 

@@ -1,15 +1,15 @@
-// The steps of a plan as a list: it follows the step at work, and a step that is chosen is previewed.
+// A list of plan steps that scrolls to the running step and reports the selection to the kernel.
 const COMPLETE = ["done", "passed", "adopted"];
 
 function render({ model, el }) {
   const list = document.createElement("div");
   list.className = "meshlab-step-list";
   list.tabIndex = 0;
-  list.dataset.lmSuppressShortcuts = "true"; // else JupyterLab takes Home and the arrow keys for its cells
+  list.dataset.lmSuppressShortcuts = "true"; // stop JupyterLab from capturing Home and the arrow keys
   list.setAttribute("role", "listbox");
   list.setAttribute("aria-label", "Plan steps; use the arrow keys to select one");
   el.append(list);
-  const own = "meshlab-step-" + Math.random().toString(36).slice(2);
+  const idPrefix = "meshlab-step-" + Math.random().toString(36).slice(2);
   let rows = new Map();
   let groups = [];
   let followed = "";
@@ -36,7 +36,7 @@ function render({ model, el }) {
       const phase = model.get("phases")[id] ?? "Steps";
       if (groups.at(-1)?.name !== phase) addGroup(phase);
       const row = add(groups.at(-1).node, "div", "meshlab-step");
-      row.id = `${own}-${rows.size}`;
+      row.id = `${idPrefix}-${rows.size}`;
       row.dataset.step = id;
       row.setAttribute("role", "option");
       add(row, "span");
@@ -46,37 +46,37 @@ function render({ model, el }) {
       rows.set(id, row);
       groups.at(-1).ids.push(id);
     }
-    stand();
-    chosen();
+    updateStates();
+    updateSelection();
   }
 
-  function stand() {
-    const stands = model.get("stands");
+  function updateStates() {
+    const states = model.get("stands");
     for (const [id, row] of rows) {
-      row.children[0].className = stands[id];
-      row.children[0].textContent = model.get("labels")[stands[id]];
+      row.children[0].className = states[id];
+      row.children[0].textContent = model.get("labels")[states[id]];
     }
     for (const { count, ids } of groups) {
-      count.textContent = `${ids.filter((id) => COMPLETE.includes(stands[id])).length} / ${ids.length}`;
+      count.textContent = `${ids.filter((id) => COMPLETE.includes(states[id])).length} / ${ids.length}`;
     }
-    const working = [...rows.keys()].find((id) => stands[id] === "working") ?? "";
-    if (working && working !== followed) show(rows.get(working));
+    const working = [...rows.keys()].find((id) => states[id] === "working") ?? "";
+    if (working && working !== followed) scrollToRow(rows.get(working));
     followed = working;
   }
 
-  // Scrolls the list alone: scrollIntoView would move the notebook too.
-  function show(row) {
+  // Scroll only the list: scrollIntoView would also scroll the notebook.
+  function scrollToRow(row) {
     const top = row.offsetTop - list.scrollTop;
     const heading = row.parentNode.firstChild.offsetHeight;
     if (top < heading || top + row.offsetHeight > list.clientHeight) list.scrollTop = row.offsetTop - list.clientHeight / 2;
   }
 
-  function chosen() {
+  function updateSelection() {
     for (const [id, row] of rows) row.setAttribute("aria-selected", String(id === model.get("chosen")));
     const row = rows.get(model.get("chosen"));
     if (!row) return;
     list.setAttribute("aria-activedescendant", row.id);
-    show(row);
+    scrollToRow(row);
   }
 
   function choose(id) {
@@ -95,21 +95,21 @@ function render({ model, el }) {
   });
 
   model.on("change:titles", build);
-  model.on("change:stands", stand);
-  model.on("change:chosen", chosen);
+  model.on("change:stands", updateStates);
+  model.on("change:chosen", updateSelection);
   build();
   // The list has no height to scroll in until it is attached to the page.
   const attached = new ResizeObserver(() => {
     if (!list.clientHeight) return;
-    chosen();
+    updateSelection();
     attached.disconnect();
   });
   attached.observe(list);
   return () => {
     attached.disconnect();
     model.off("change:titles", build);
-    model.off("change:stands", stand);
-    model.off("change:chosen", chosen);
+    model.off("change:stands", updateStates);
+    model.off("change:chosen", updateSelection);
   };
 }
 

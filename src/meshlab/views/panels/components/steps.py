@@ -1,4 +1,4 @@
-"""The list of a plan's steps: shape and word of each state; it follows what is at work, and a click previews a step."""
+"""A selectable list of plan steps that shows their states and scrolls to the running step."""
 
 from __future__ import annotations
 
@@ -20,7 +20,6 @@ STEP_MARKS = {
     "needs-you": "▲",
     "refused": "■",
 }
-"""A shape for every state of a step."""
 _LABELS = {"waiting": "pending", "working": "running", "needs-you": "blocked"}
 
 
@@ -30,7 +29,7 @@ def label(state: str) -> str:
 
 
 class StepList(anywidget.AnyWidget):
-    """Steps grouped by phase, each with its state. `chosen` is the selected step."""
+    """Steps grouped by phase. `stands` maps step ids to states, and `chosen` is the selected step's id."""
 
     _esm = (Path(__file__).parent / "steps.js").read_text(encoding="utf-8")
     titles: traitlets.List[list[str]] = traitlets.List().tag(sync=True)
@@ -42,7 +41,7 @@ class StepList(anywidget.AnyWidget):
 
 
 def steps_html(rows: Iterable[tuple[str, str]]) -> str:
-    """Gives (state, title) of steps as an HTML table."""
+    """Render (state, title) pairs as an HTML table."""
     cells = [
         (Cell(label(state), state, "white-space:nowrap"), Cell(title, style="font-weight:400"))
         for state, title in rows
@@ -51,10 +50,10 @@ def steps_html(rows: Iterable[tuple[str, str]]) -> str:
 
 
 def counted(stands: Mapping[str, str]) -> str:
-    """Gives how many steps are in each state, in words: ``78 done`` or ``30 done, 48 pending``."""
+    """Summarise step states, for example ``30 done, 48 pending``."""
     order = [state for state in STEP_MARKS if state in stands.values()]
     values = list(stands.values())
     return ", ".join(
         f"{values.count(state)} {_LABELS.get(state, state)}"
-        for state in sorted(order, key=lambda s: s == "waiting")
+        for state in sorted(order, key=lambda name: name == "waiting")
     )
