@@ -122,7 +122,7 @@ def load_cases(folders: list[Path]) -> Iterator[Case]:
     for path in sorted(path for folder in folders for path in folder.glob("*/case.json")):
         expect = json.loads(path.read_text(encoding="utf-8"))["expect"]
         name = path.parent.name
-        files = {one.name: _read(one) for one in sorted(path.parent.iterdir()) if one != path}
+        files = {file.name: _read(file) for file in sorted(path.parent.iterdir()) if file != path}
         if "window_utc" in expect:
             time = datetime.fromisoformat(expect["window_utc"][0]).timestamp()
             yield Case(name, files, time, (expect["kind"],), DECISIVE.get(name[:2], ""))
@@ -161,15 +161,17 @@ def _errors(text: str, day: float) -> list[tuple[float, str]]:
 
 def grep(bundle: Path, case: Case, at: float) -> str:
     """Return the first error lines from five minutes before `at`. Untimed lines of the case's files come first."""
-    found = []
-    for path in sorted(one for one in bundle.rglob("*") if one.suffix == ".log" or one.name in case.files):
+    errors = []
+    for path in sorted(
+        file for file in bundle.rglob("*") if file.suffix == ".log" or file.name in case.files
+    ):
         untimed = path.name in case.files
-        found += [
-            one
-            for one in _errors(_read(path), at - at % 86400)
-            if one[0] >= at - 300 or (untimed and math.isinf(one[0]))
+        errors += [
+            error
+            for error in _errors(_read(path), at - at % 86400)
+            if error[0] >= at - 300 or (untimed and math.isinf(error[0]))
         ]
-    return "\n".join(line for _, line in sorted(found)[:SCREEN_LINES])
+    return "\n".join(line for _, line in sorted(errors)[:SCREEN_LINES])
 
 
 def score(case: Case, known: Mapping[str, Any]) -> tuple[bool, bool | None]:
@@ -198,7 +200,7 @@ def main() -> int:
         parser.error("expected an unpacked bundle and at least one folder of cases")
     with TemporaryDirectory() as scratch:
         healthy = gather([options.bundle], Path(scratch) / "incident").to_dict()
-    destructive = any(one["destructive"] for episode in healthy["episodes"] for one in episode["advice"])
+    destructive = any(item["destructive"] for episode in healthy["episodes"] for item in episode["advice"])
     print(f"Bundle alone: ongoing {healthy['ongoing']}, destructive advice {destructive}\n")
     first, last = (
         datetime.fromisoformat(at).timestamp() for at in (healthy["from"], healthy["capture"]["at"])
@@ -214,15 +216,15 @@ def main() -> int:
         with TemporaryDirectory() as scratch:
             copy = Path(shutil.copytree(options.bundle, Path(scratch) / "support"))
             place(case, copy, at)
-            known = gather([copy], Path(scratch) / "incident").to_dict()
-            chosen = select(known, at=at) if math.isfinite(case.time) else known
-            results.append((*score(case, chosen), *score(case, known), _shows(case, grep(copy, case, at))))
-        marks = ({True: "yes", False: "NO", None: "-"}[one] for one in results[-1])
+            report = gather([copy], Path(scratch) / "incident").to_dict()
+            chosen = select(report, at=at) if math.isfinite(case.time) else report
+            results.append((*score(case, chosen), *score(case, report), _shows(case, grep(copy, case, at))))
+        marks = ({True: "yes", False: "NO", None: "-"}[item] for item in results[-1])
         print(f"| {case.name} | {' | '.join(marks)} |", flush=True)
     totals = [(column.count(True), len(column) - column.count(None)) for column in zip(*results, strict=True)]
     print(f"| Total | {' | '.join(f'{hits}/{count}' for hits, count in totals)} |")
-    met = totals[0][0] >= 0.85 * totals[0][1] and totals[1][0] >= 0.95 * totals[1][1]
-    return 0 if met and healthy["ongoing"] is False and not destructive else 1
+    targets_met = totals[0][0] >= 0.85 * totals[0][1] and totals[1][0] >= 0.95 * totals[1][1]
+    return 0 if targets_met and healthy["ongoing"] is False and not destructive else 1
 
 
 if __name__ == "__main__":

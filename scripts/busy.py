@@ -1,6 +1,6 @@
-"""Runs a command beside four spinning processes per processor, and says how loaded the machine was.
+"""Run a command alongside four busy-looping processes per CPU, and report the load.
 
-What passes at rest and not beside them counts on being quick. They end with this process, however it ends.
+This exposes tests that pass only on an idle machine. The load processes always exit with this one.
 
     python scripts/busy.py pytest -q tests/live
 """
@@ -16,7 +16,7 @@ from contextlib import contextmanager
 from types import FrameType
 
 PER_PROCESSOR = 4
-# Its input ends when this process does, also by SIGKILL; it looks between two spins of a tenth of a second or so.
+# Checks stdin about every 0.1 s. The pipe closes when the parent exits, even on SIGKILL.
 SPIN = """
 import select, sys
 while not select.select([sys.stdin], [], [], 0)[0]:
@@ -27,7 +27,7 @@ while not select.select([sys.stdin], [], [], 0)[0]:
 
 @contextmanager
 def spinning(count: int) -> Iterator[list[subprocess.Popen[bytes]]]:
-    """So many processes that do nothing as fast as they can; gone afterwards."""
+    """Run `count` busy-looping processes for the duration of the context."""
     started = [subprocess.Popen([sys.executable, "-c", SPIN], stdin=subprocess.PIPE) for _ in range(count)]
     try:
         yield started
@@ -39,19 +39,19 @@ def spinning(count: int) -> Iterator[list[subprocess.Popen[bytes]]]:
 
 
 def run(command: Sequence[str], per_processor: int = PER_PROCESSOR) -> int:
-    """Runs the command beside them and gives its exit code; what ends this process is handed on to it."""
+    """Run the command under load and return its exit code. SIGINT and SIGTERM are forwarded to it."""
     count = per_processor * (os.cpu_count() or 1)
-    with spinning(count) as beside:
-        print(f"beside {len(beside)} spinning processes on {os.cpu_count()} processors", flush=True)
+    with spinning(count) as spinners:
+        print(f"beside {len(spinners)} spinning processes on {os.cpu_count()} processors", flush=True)
         with subprocess.Popen(command) as process:
 
-            def hand_on(number: int, _: FrameType | None) -> None:
+            def forward_signal(number: int, _: FrameType | None) -> None:
                 process.send_signal(number)
 
-            for number in (signal.SIGINT, signal.SIGTERM):
-                signal.signal(number, hand_on)
+            for signal_number in (signal.SIGINT, signal.SIGTERM):
+                signal.signal(signal_number, forward_signal)
             code = process.wait()
-        alive = sum(one.poll() is None for one in beside)
+        alive = sum(spinner.poll() is None for spinner in spinners)
         loads = ", ".join(f"{load:.1f}" for load in os.getloadavg())
         print(
             f"load over 1, 5 and 15 minutes: {loads}; {alive} of {count} were spinning to the end", flush=True

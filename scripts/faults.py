@@ -1,7 +1,7 @@
-"""Writes `docs/faults.md`: the faults that meshlab knows by name, and what to do about each.
+"""Generate `docs/faults.md`, the catalog of known faults and their remedies.
 
-python scripts/faults.py            # writes it
-python scripts/faults.py --check    # ends with 1 where it is outdated
+python scripts/faults.py            # write the page
+python scripts/faults.py --check    # exit with 1 if it is outdated
 """
 
 from __future__ import annotations
@@ -135,7 +135,7 @@ THEIRS = {
     "ITBench ingress-port-blocking-network-policy": "timeout",
     "ITBench failing-name-resolution-kubernetes-workload-dns-policy": "dns",
 }
-"""Problems of two public benchmarks, and our word for each."""
+"""The meshlab fault id for each problem in two public benchmarks."""
 
 
 def page() -> str:
@@ -147,19 +147,22 @@ def page() -> str:
             line for _, fault in sorted(FAULTS.items()) if fault.group == group for line in _entry(fault)
         ]
     parts.append("## Harmless messages\n")
-    parts += [f"- **{one.id}**: {one.title}." for one in BUILT_IN.entries.values() if one.role == "harmless"]
+    parts += [
+        f"- **{entry.id}**: {entry.title}." for entry in BUILT_IN.entries.values() if entry.role == "harmless"
+    ]
     return "\n".join([*parts, "", EXAMS, *_beside_theirs(), ""])
 
 
 def _beside_theirs() -> Iterator[str]:
     cluster = reference()
-    watched = {word_of(one, cluster) for one in candidates(cluster) if one.fault}
-    for theirs, ours in THEIRS.items():
-        injection = FAULTS[ours].injection
-        given = ["effect"] * bool(injection.effect) + ["log text"] * bool(injection.symptoms)
-        modelled, ranked = ("yes" if one else "no" for one in (FAULTS[ours].scenario, ours in FAULTS))
-        apart = "recording or logs" if ours in watched else "logs"
-        cells = (theirs, ours, modelled, ", ".join(given) or "no", ranked, apart)
+    recordable = {word_of(candidate, cluster) for candidate in candidates(cluster) if candidate.fault}
+    for problem, fault_id in THEIRS.items():
+        injection = FAULTS[fault_id].injection
+        injectable = ["effect"] * bool(injection.effect) + ["log text"] * bool(injection.symptoms)
+        modelled = "yes" if FAULTS[fault_id].scenario else "no"
+        ranked = "yes" if fault_id in FAULTS else "no"
+        evidence = "recording or logs" if fault_id in recordable else "logs"
+        cells = (problem, fault_id, modelled, ", ".join(injectable) or "no", ranked, evidence)
         yield f"| {' | '.join(cells)} |"
 
 
@@ -172,7 +175,7 @@ def _entry(fault: Fault) -> Iterator[str]:
         "Caution": advice.never,
         "Check": f"`{fault.check[0]}`",
         "Can cause": ", ".join(fault.leads_to),
-        "Scenario": " and ".join(f"`{one}`" for one in fault.scenario),
+        "Scenario": " and ".join(f"`{scenario}`" for scenario in fault.scenario),
         "Inject": f"{injected} ({fidelity})",
     }
     yield f"**{fault.id}** ({fault.role}, {fault.severity}): {fault.describe('NAME')}.\n"
@@ -181,10 +184,12 @@ def _entry(fault: Fault) -> Iterator[str]:
 
 
 def main() -> int:
-    """Writes the page, or compares."""
-    asked = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    asked.add_argument("--check", action="store_true", help="compare only")
-    if not asked.parse_args().check:
+    """Write the page, or check that it is current."""
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("--check", action="store_true", help="compare only")
+    if not parser.parse_args().check:
         PAGE.write_text(page(), encoding="utf-8")
         return 0
     if PAGE.exists() and PAGE.read_text(encoding="utf-8") == page():

@@ -1,14 +1,13 @@
-"""What etcd and OpenBao keep on disk of what is written to them, measured on the real programs.
+"""Measure the disk growth of real etcd and OpenBao servers.
 
-    python scripts/growth.py             # half an hour; what data/growth.csv was made from
-    python scripts/growth.py --small     # that it works, in seconds; the numbers say little
+    python scripts/growth.py             # half an hour; the source of data/growth.csv
+    python scripts/growth.py --small     # a smoke test that takes seconds
 
-etcd gets a day of writes after another as a cluster like the reference makes them (``data/traffic.csv``), without the
-pauses between them, and is compacted as an API server does it: every five minutes, to where it stood five minutes
-before. Nobody defragments. OpenBao gets secrets, their new versions, logins and reads, and writes an audit log.
+etcd receives several days of the reference cluster's writes (``data/traffic.csv``) without pauses. As with an
+API server, every five minutes of writes are followed by a compaction to the revision of five minutes earlier.
+It is never defragmented. OpenBao receives secrets, new versions, logins and reads, and writes an audit log.
 
-A size is how far a database ever reached into its file (bbolt's high-water mark): pages that became free are used again
-and never given back, and this is what a quota and a disk see.
+Sizes are bbolt's high-water mark, which is what counts against quota and disk: freed pages are reused, not released.
 """
 
 from __future__ import annotations
@@ -35,51 +34,50 @@ from meshlab.validation.vault.group import VaultProcesses
 Document = dict[str, Any]
 
 ALONE = Setting(members=1, measure="commit", heartbeat=1.0, election=10.0)
-"""One member each: its database is what each member's is."""
+"""One member is enough, because every member stores the same database."""
 ROUND_S = 300
 """How often an API server compacts (``--etcd-compaction-interval``)."""
 WRITES = 600
-"""In five minutes, beside Leases: ``other-write``."""
+"""Writes other than Leases in five minutes (``other-write``)."""
 NODES = 6
 LEASE, EVENT, STATUS = 600, 1_200, 4_000
 """Bytes of a Lease, of an Event, and of the status of a Pod or Node: ``etcd-entry`` of ``data/traffic.csv``."""
 EVENT_ROUNDS = 12
 """An Event lives for an hour."""
 SECRET = 200
-"""Characters of a secret."""
 AT_A_TIME = 16
-"""Writes under way at once: it is their number and size that counts, not how long each takes."""
+"""Writes in flight. Growth depends on their number and size, not on their latency."""
 
 
 def high_water(database: Path) -> int:
-    """Gives how many bytes of its file a bbolt database has ever used, from the newer of its two meta pages.
+    """Return the high-water mark of a bbolt database, from the newer of its two meta pages.
 
-    A page begins with 16 bytes of its own; then magic, version, page size and flags (4 bytes each), the root bucket
-    (16), the list of free pages (8), the first page that was never used (8) and the transaction (8).
+    The layout in bytes is: page header (16); magic, version, page size and flags (4 each); root bucket (16);
+    freelist (8); first unused page (8); transaction id (8).
     """
     with database.open("rb") as file:
         head = file.read(16 + 64)
-        size = struct.unpack_from("<I", head, 24)[0]
-        file.seek(size)
+        page_size = struct.unpack_from("<I", head, 24)[0]
+        file.seek(page_size)
         pages = [struct.unpack_from("<QQ", page, 56) for page in (head, file.read(16 + 64))]
-    reached, _ = max(pages, key=lambda page: page[1])
-    return int(reached * size)
+    page_count, _ = max(pages, key=lambda page: page[1])
+    return int(page_count * page_size)
 
 
 async def each(work: Callable[[Any], Awaitable[Any]], things: Iterable[Any]) -> None:
-    """Does the same with each of many things, some at a time, in their order."""
-    waiting = iter(things)
+    """Start `work` on each item in order, with limited concurrency."""
+    pending = iter(things)
 
-    async def some() -> None:
-        for thing in waiting:
-            await work(thing)
+    async def run_worker() -> None:
+        for item in pending:
+            await work(item)
 
-    await asyncio.gather(*(some() for _ in range(AT_A_TIME)))
+    await asyncio.gather(*(run_worker() for _ in range(AT_A_TIME)))
 
 
 @dataclass
 class ApiServer:
-    """What a cluster's API server writes to etcd, so many `objects` being there."""
+    """Reproduces the etcd writes of an API server that stores `objects` objects."""
 
     caller: EtcdCaller
     client: EtcdClient
@@ -88,25 +86,25 @@ class ApiServer:
     revision: int = 0
 
     async def put(self, what: tuple[str, int]) -> None:
-        """Writes so many bytes to a key."""
+        """Write a random value of the given size in bytes."""
         key, size = what
         if not await self.caller.put(key.encode(), random.randbytes(size), 30.0):
             raise LiveError(f"etcd did not take {key}")
 
     async def five_minutes(self) -> None:
-        """Leases are renewed, of the other writes half are new Events and half a status; then etcd is compacted."""
+        """Write five minutes of Lease renewals, Events and status updates, then compact."""
         leases = [(f"/leases/node-{n}", LEASE) for n in range(NODES)] * (ROUND_S // 10)
         leases += [(f"/leases/controller-{n}", LEASE) for n in range(2)] * (ROUND_S // 2)
         events = [(f"/events/{self.events + n:09}", EVENT) for n in range(WRITES // 2)]
         states = [(_object(random.randrange(self.objects)), STATUS) for _ in range(WRITES // 2)]
-        written = leases + events + states
-        await each(self.put, random.sample(written, len(written)))
+        writes = leases + events + states
+        await each(self.put, random.sample(writes, len(writes)))
         self.events += len(events)
-        ended = max(self.events - EVENT_ROUNDS * len(events), 0)
-        _, now = await self.client.delete(b"/events/", f"/events/{ended:09}".encode())
+        expired = max(self.events - EVENT_ROUNDS * len(events), 0)
+        _, revision = await self.client.delete(b"/events/", f"/events/{expired:09}".encode())
         if self.revision:
             await self.client.compact(self.revision)
-        self.revision = now
+        self.revision = revision
 
 
 def _object(number: int) -> str:
@@ -114,7 +112,7 @@ def _object(number: int) -> str:
 
 
 async def etcd(folder: Path, *, days: int, rounds: int, objects: int) -> Document:
-    """Gives what etcd keeps of an object that stays, and how large its database is after each day of writes."""
+    """Measure the bytes stored per object and the database size after each day of writes."""
     group = EtcdProcesses(ALONE, folder)
     try:
         await group.start()
@@ -124,7 +122,7 @@ async def etcd(folder: Path, *, days: int, rounds: int, objects: int) -> Documen
             server = ApiServer(group.caller(0), client, objects)
             empty = await settled(database)
             await each(server.put, ((_object(n), STATUS) for n in range(objects)))
-            kept = (await settled(database) - empty) / objects
+            bytes_per_object = (await settled(database) - empty) / objects
             sizes = []
             for _ in range(days):
                 for _ in range(rounds):
@@ -134,45 +132,45 @@ async def etcd(folder: Path, *, days: int, rounds: int, objects: int) -> Documen
         await group.close()
     return {
         "program": f"etcd {group.version}",
-        f"bytes kept of an object of {STATUS}": round(kept),
+        f"bytes kept of an object of {STATUS}": round(bytes_per_object),
         f"writes a day, {rounds} rounds": rounds * (NODES * ROUND_S // 10 + ROUND_S + WRITES),
         "bytes of the database after each day": sizes,
     }
 
 
 async def openbao(folder: Path, *, count: int) -> Document:
-    """Gives what OpenBao's database and its audit log keep of each secret, version, login and read."""
+    """Measure database and audit log growth per secret, version, login and read."""
     log = folder / "audit.log"
     audit = f'audit "file" "volume" {{\n  options {{\n    file_path = "{log}"\n  }}\n}}'
     group = VaultProcesses(ALONE, folder, stanzas=audit)
     database = folder / group.names[0] / "vault.db"
 
-    async def ask(method: str, path: str, body: Any = None) -> Any:
-        status, told = await group.call(0, method, path, body, timeout_s=30.0)
+    async def request(method: str, path: str, body: Any = None) -> Any:
+        status, response = await group.call(0, method, path, body, timeout_s=30.0)
         if status not in (200, 204):
-            raise LiveError(f"{method} {path} was answered {status}: {told}")
-        return told
+            raise LiveError(f"{method} {path} was answered {status}: {response}")
+        return response
 
     async def write(n: int) -> None:
-        await ask("POST", f"kv/data/app-{n}", {"data": {"password": random.randbytes(SECRET // 2).hex()}})
+        await request("POST", f"kv/data/app-{n}", {"data": {"password": random.randbytes(SECRET // 2).hex()}})
 
     async def read(n: int) -> None:
-        await ask("GET", f"kv/data/app-{n}")
+        await request("GET", f"kv/data/app-{n}")
 
     try:
         await group.start()
-        await ask("POST", "sys/mounts/kv", {"type": "kv", "options": {"version": "2"}})
-        await ask("POST", "sys/auth/approle", {"type": "approle"})
-        await ask("POST", "auth/approle/role/app", {"token_ttl": "768h"})
-        role = (await ask("GET", "auth/approle/role/app/role-id"))["data"]["role_id"]
-        secret = (await ask("POST", "auth/approle/role/app/secret-id", {}))["data"]["secret_id"]
+        await request("POST", "sys/mounts/kv", {"type": "kv", "options": {"version": "2"}})
+        await request("POST", "sys/auth/approle", {"type": "approle"})
+        await request("POST", "auth/approle/role/app", {"token_ttl": "768h"})
+        role = (await request("GET", "auth/approle/role/app/role-id"))["data"]["role_id"]
+        secret = (await request("POST", "auth/approle/role/app/secret-id", {}))["data"]["secret_id"]
         credentials = {"role_id": role, "secret_id": secret}
 
         async def login(_: int) -> None:
-            await ask("POST", "auth/approle/login", credentials)
+            await request("POST", "auth/approle/login", credentials)
 
-        kept = {}
-        for name, work, things in (
+        growth_bytes = {}
+        for name, work, items in (
             ("secret", write, range(count)),
             ("version, the first ten", write, [n for n in range(count // 10) for _ in range(9)]),
             ("version, later ones", write, [n for n in range(count // 10) for _ in range(10)]),
@@ -180,40 +178,40 @@ async def openbao(folder: Path, *, count: int) -> Document:
             ("read", read, range(count)),
         ):
             before = await settled(database), log.stat().st_size
-            await each(work, things)
+            await each(work, items)
             after = await settled(database), log.stat().st_size
-            kept[name] = [round((b - a) / len(things)) for a, b in zip(before, after, strict=True)]
+            growth_bytes[name] = [round((b - a) / len(items)) for a, b in zip(before, after, strict=True)]
         raft = (folder / group.names[0] / "raft" / "raft.db").stat().st_size
     finally:
         await group.close()
     return {
         "program": f"OpenBao {'.'.join(map(str, binaries.version(group.program)))}",
-        "bytes kept in the database and in the audit log": kept,
+        "bytes kept in the database and in the audit log": growth_bytes,
         "bytes of raft's own log": raft,
     }
 
 
 async def settled(database: Path) -> int:
-    """Gives the size once what was written last is in the file: etcd and OpenBao write it within a second."""
-    seen = [-2, -1]
-    while seen[-1] != seen[-2]:
+    """Return the size once it stops changing. etcd and OpenBao flush within a second."""
+    sizes = [-2, -1]
+    while sizes[-1] != sizes[-2]:
         await asyncio.sleep(0.5)
-        seen.append(high_water(database))
-    return seen[-1]
+        sizes.append(high_water(database))
+    return sizes[-1]
 
 
 async def measure(*, small: bool) -> list[Document]:
-    """Measures both, one after the other."""
+    """Measure etcd, then OpenBao."""
     with tempfile.TemporaryDirectory(prefix="growth-") as folder:
-        place = Path(folder)
+        root = Path(folder)
         return [
             await etcd(
-                place / "etcd",
+                root / "etcd",
                 days=2 if small else 3,
                 rounds=2 if small else 288,
                 objects=100 if small else 2000,
             ),
-            await openbao(place / "openbao", count=50 if small else 5000),
+            await openbao(root / "openbao", count=50 if small else 5000),
         ]
 
 

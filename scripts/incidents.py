@@ -1,7 +1,7 @@
-"""Writes `docs/published-incidents.md`: incidents that others published, and what the model says of each.
+"""Generate `docs/published-incidents.md`, which compares published incidents with their simulations.
 
-python scripts/incidents.py            # writes it
-python scripts/incidents.py --check    # ends with 1 where it is outdated
+python scripts/incidents.py            # write the page
+python scripts/incidents.py --check    # exit with 1 if it is outdated
 """
 
 from __future__ import annotations
@@ -32,17 +32,17 @@ Ranges = Sequence[tuple[float, float]]
 
 
 def page(said: Sequence[tuple[Published, Ranges]]) -> str:
-    """Gives the page as Markdown, from each incident with its predictions."""
+    """Return the page as Markdown."""
     rows = [row for incident, ranges in said for row in _rows(incident, ranges)]
     table = [f"| {' | '.join(row)} |" for row in (COLUMNS, ["---"] * len(COLUMNS), *rows)]
     return "\n".join([HEAD, *table, "", *(line for incident, _ in said for line in _told(incident))])
 
 
 def _rows(incident: Published, ranges: Ranges) -> Iterator[tuple[str, ...]]:
-    for number, (one, (low, high)) in enumerate(zip(incident.held, ranges, strict=True)):
+    for number, (effect, (low, high)) in enumerate(zip(incident.held, ranges, strict=True)):
         name = "" if number else f"[{incident.name}](#{incident.name})"
-        verdict = {True: "agrees", False: "**differs**", None: ""}[one.agrees(low, high)]
-        yield name, one.what, _lasted(one), _range(low, high), verdict
+        verdict = {True: "agrees", False: "**differs**", None: ""}[effect.agrees(low, high)]
+        yield name, effect.what, _lasted(effect), _range(low, high), verdict
 
 
 def _lasted(one: Lasted) -> str:
@@ -64,22 +64,24 @@ def _range(low: float, high: float) -> str:
 def _told(incident: Published) -> Iterator[str]:
     yield f"## {incident.name}\n"
     yield f"{incident.who}, {incident.date}. {incident.happened} [Source]({incident.source}).\n"
-    told = [f"- *{one.what}*: reported {one.known}." for one in incident.held if one.known]
-    told += [f"- The model differs because {one.because}." for one in incident.held if one.because]
-    yield from [*told, ""] if told else []
+    notes = [f"- *{effect.what}*: reported {effect.known}." for effect in incident.held if effect.known]
+    notes += [f"- The model differs because {effect.because}." for effect in incident.held if effect.because]
+    yield from [*notes, ""] if notes else []
 
 
 def main() -> int:
-    """Writes the page, or compares."""
-    asked = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    asked.add_argument("--check", action="store_true", help="compare only")
-    check = asked.parse_args().check
+    """Write the page, or check that it is current."""
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("--check", action="store_true", help="compare only")
+    check = parser.parse_args().check
     cluster = reference()
-    made = page([(one, predicted(one, cluster)) for one in published()])
+    markdown = page([(incident, predicted(incident, cluster)) for incident in published()])
     if not check:
-        PAGE.write_text(made, encoding="utf-8")
+        PAGE.write_text(markdown, encoding="utf-8")
         return 0
-    if PAGE.exists() and PAGE.read_text(encoding="utf-8") == made:
+    if PAGE.exists() and PAGE.read_text(encoding="utf-8") == markdown:
         return 0
     print(f"{PAGE.name} is outdated: run scripts/incidents.py")
     return 1

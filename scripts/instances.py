@@ -47,12 +47,12 @@ def main() -> None:
     parser.add_argument("--gcp", type=Path)
     parser.add_argument("--azure", type=Path)
     parser.add_argument("--output", type=Path, default=CATALOGUE)
-    given = parser.parse_args()
-    gcp = gcp_rows(given.gcp) if given.gcp else ()
-    azure = azure_rows(given.azure) if given.azure else ()
+    options = parser.parse_args()
+    gcp = gcp_rows(options.gcp) if options.gcp else ()
+    azure = azure_rows(options.azure) if options.azure else ()
     header, *old = csv.reader(CATALOGUE.read_text(encoding="utf-8").splitlines())
     rows = {row[1]: row for row in (*old, *ec2_rows(), *gcp, *azure)}
-    with given.output.open("w", encoding="utf-8", newline="") as file:
+    with options.output.open("w", encoding="utf-8", newline="") as file:
         csv.writer(file, lineterminator="\n").writerows([header, *sorted(rows.values())])
 
 

@@ -1,10 +1,10 @@
-"""Writes the lock files in ``locks/``: what ``make`` installs, each version with the hashes of its wheels.
+"""Generate the hash-pinned lock files in ``locks/`` that ``make`` installs.
 
-    python scripts/lock.py              # keeps every version that pyproject.toml still allows
-    python scripts/lock.py --upgrade    # the newest versions
+    python scripts/lock.py              # keep every version that pyproject.toml still allows
+    python scripts/lock.py --upgrade    # use the newest versions
 
-One file serves every Python and system in ``[tool.uv] environments``. It takes uv (``pip install uv``) and the
-package index. Each file demands hashes and wheels by itself: ``pip install -r locks/run.txt`` needs no options.
+Requires uv (``pip install uv``) and the package index. Each file covers all of ``[tool.uv] environments``, and
+itself enforces hashes and wheels, so ``pip install -r locks/run.txt`` needs no options.
 """
 
 from __future__ import annotations
@@ -26,21 +26,21 @@ LOCKS = ROOT / "locks"
 
 @dataclass(frozen=True)
 class Lock:
-    """One lock file: the extras in it, whether the base is in it, and where its wheels exist if not everywhere."""
+    """The contents of one lock file. `marker` restricts it to the platforms that have its wheels."""
 
     name: str
     extras: tuple[str, ...]
     base: bool = True
     only: str = ""
     built: tuple[str, ...] = ()
-    """What no wheel exists for: built from hashed source with the hashed setuptools beside it."""
+    """Packages without wheels, built from hashed source with a hashed setuptools."""
     tools: tuple[str, ...] = ()
-    """What installs, and is no part of meshlab."""
+    """Installation tools that meshlab does not depend on."""
 
 
 FILES = (
     Lock("dev", ("dask", "dev")),
-    # The pip that comes with Python 3.11 takes four times as long for the rest.
+    # The pip bundled with Python 3.11 takes four times as long to install the other files.
     Lock("installer", (), base=False, tools=("pip",)),
     Lock("run", ("live", "emulate", "lab", "dask")),
     Lock("counting", ("counting",), base=False, only="python_version < '3.14'"),
@@ -62,8 +62,8 @@ def main() -> int:
     )
     parser.add_argument("--upgrade", action="store_true", help="the newest versions")
     upgrade = parser.parse_args().upgrade
-    places = os.pathsep.join([str(Path(sys.executable).parent), os.environ.get("PATH", os.defpath)])
-    uv = shutil.which("uv", path=places)
+    search_path = os.pathsep.join([str(Path(sys.executable).parent), os.environ.get("PATH", os.defpath)])
+    uv = shutil.which("uv", path=search_path)
     if uv is None:
         print("locking takes uv: pip install uv", file=sys.stderr)
         return 2
@@ -78,18 +78,20 @@ def main() -> int:
 
 
 def roots(lock: Lock) -> list[str]:
-    """The requirements that a lock file answers, as pyproject.toml states them."""
+    """Return the lock file's direct requirements from pyproject.toml."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    found = set(project["dependencies"]) if lock.base else set()
-    waiting = list(lock.extras)
-    while waiting:
-        for requirement in project["optional-dependencies"][waiting.pop()]:
+    requirements = set(project["dependencies"]) if lock.base else set()
+    pending_extras = list(lock.extras)
+    while pending_extras:
+        for requirement in project["optional-dependencies"][pending_extras.pop()]:
             if inner := re.fullmatch(r"meshlab\[(.*)\]", requirement):
-                waiting += inner[1].split(",")
+                pending_extras += inner[1].split(",")
             else:
-                found.add(requirement)
-    found |= {*lock.tools, *(("setuptools",) if lock.built else ())}
-    return sorted(f"{each} ; {lock.only}" if lock.only else each for each in found)
+                requirements.add(requirement)
+    requirements |= {*lock.tools, *(("setuptools",) if lock.built else ())}
+    return sorted(
+        f"{requirement} ; {lock.only}" if lock.only else requirement for requirement in requirements
+    )
 
 
 def compile_into(path: Path, lock: Lock, uv: str, *, upgrade: bool) -> None:
@@ -98,8 +100,8 @@ def compile_into(path: Path, lock: Lock, uv: str, *, upgrade: bool) -> None:
     command += ["--generate-hashes", "--no-header", "--fork-strategy", "fewest", "--output-file", str(path)]
     command += ["--upgrade"] if upgrade else []
     if lock.built:
-        plain = [re.split(r"[\[<>=~! ;]", each)[0] for each in roots(lock)]
-        command += [part for each in plain for part in ("--only-binary", each)]
+        package_names = [re.split(r"[\[<>=~! ;]", requirement)[0] for requirement in roots(lock)]
+        command += [part for requirement in package_names for part in ("--only-binary", requirement)]
     else:
         command += ["--only-binary", ":all:"]
     with tempfile.NamedTemporaryFile("w", suffix=".txt") as versions:
@@ -111,25 +113,25 @@ def compile_into(path: Path, lock: Lock, uv: str, *, upgrade: bool) -> None:
 
 
 def without_options(text: str) -> str:
-    """A lock file's packages alone."""
+    """Remove top-level comments and pip options from a lock file."""
     return "\n".join(line for line in text.splitlines() if not line.startswith(("#", "--")))
 
 
 def newest() -> str:
-    """The first Python that is not locked for, by ``[tool.uv]``: "3.15"."""
+    """Return the first Python version that ``[tool.uv]`` excludes, such as "3.15"."""
     [environment, *_] = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["uv"]["environments"]
     return environment.rpartition("< ")[2].strip("'")
 
 
 def tidy(text: str, lock: Lock) -> str:
-    """A lock file with its demands at the top, and without the marker that says "anywhere that meshlab runs"."""
+    """Add the pip options header, and drop markers that match every supported platform."""
     anywhere = f"python_full_version < '{newest()}' and (sys_platform == 'darwin' or sys_platform == 'linux')"
     text = text.replace(f" ; {anywhere} \\", " \\")
     text = re.sub(r"(?m)^(    #.*) -r -$", r"\1 meshlab", text)
     text = re.sub(r"(?m)^(    #.*) -c \S+\.txt$", rf"\1 -c locks/{FILES[0].name}.txt", text)
     text = without_options(text)
     head = ["# Written by scripts/lock.py; do not edit.", "--require-hashes", "--only-binary :all:"]
-    head += [f"--no-binary {each}" for each in lock.built]
+    head += [f"--no-binary {requirement}" for requirement in lock.built]
     return "\n".join([*head, text, ""])
 
 

@@ -89,8 +89,10 @@ def cli_reference(command: Any = None, name: str = "meshlab") -> Iterator[str]:
     yield f"### {name}"
     yield inspect.cleandoc(command.help or "")
     context = command.context_class(command)
-    visible = [one for one in command.params if not one.hidden and "--json" not in one.opts]
-    if rows := [_parameter(one, context) for one in visible]:
+    visible = [
+        parameter for parameter in command.params if not parameter.hidden and "--json" not in parameter.opts
+    ]
+    if rows := [_parameter(parameter, context) for parameter in visible]:
         yield _table(("Argument or option", "Default", "Description"), rows)
     for word, subcommand in getattr(command, "commands", {}).items():
         if not subcommand.hidden:
@@ -140,7 +142,7 @@ def _keys(fields: dict[str, FieldInfo], schema: dict[str, Any]) -> str:
 
 def _type(entry: dict[str, Any]) -> str:
     if "anyOf" in entry:
-        return " or ".join(dict.fromkeys(kind for one in entry["anyOf"] if (kind := _type(one))))
+        return " or ".join(dict.fromkeys(kind for variant in entry["anyOf"] if (kind := _type(variant))))
     if "enum" in entry or "const" in entry:
         return ", ".join(f"`{value}`" for value in entry.get("enum") or [entry["const"]] if value)
     if "prefixItems" in entry:
@@ -152,7 +154,9 @@ def _type(entry: dict[str, Any]) -> str:
     kind = entry.get("type", "mapping")
     if kind == ["string", "number"]:
         return "quantity"
-    return " or ".join(kind) if isinstance(kind, list) else "" if kind == "null" else kind
+    if isinstance(kind, list):
+        return " or ".join(kind)
+    return "" if kind == "null" else kind
 
 
 def _default(field: FieldInfo) -> str:

@@ -1,10 +1,10 @@
-"""Plants defects in a copy of `provision/`, one at a time, and says whether the tests find them.
+"""Mutation testing: inject one defect at a time into a copy of `provision/` and run the tests.
 
-    python scripts/mutants.py known [NAME ...]   # failures that other tools have had; each has its one test
-    python scripts/mutants.py drawn COUNT [SEED] # small changes by chance in journal, guard and executor: a score
-    python scripts/mutants.py check              # does each known one still fit the code? runs no test
+    python scripts/mutants.py known [NAME ...]   # bugs seen in other tools, each with its own test
+    python scripts/mutants.py drawn COUNT [SEED] # score random mutations of the journal, guard and executor
+    python scripts/mutants.py check              # check that the known mutants still apply; runs no tests
 
-Exit code 1 where a known one does not fit or is not found. Nothing in the working tree is changed.
+Exits with 1 if a known mutant does not apply or survives. The working tree is not modified.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ ROOM = Path("src/meshlab/provision")
 TESTS = Path("tests/provision")
 KNOWN = ROOT / TESTS / "mutants.toml"
 HANGS_S = 60
-"""Tests that take longer than this with a mutant have found it: they would not end."""
+"""A test that times out counts as having detected the mutant."""
 _GUARD = (
     "guard/test_guard.py",
     "guard/test_gate.py",
@@ -56,7 +56,7 @@ SCORED = {
     **{f"guard/{name}.py": _GUARD for name in ("case", "course", "gate", "guard", "membership", "rule")},
     **{f"run/{name}.py": _RUN for name in ("attempt", "executor", "resolve")},
 }
-"""The files that are scored, each with the tests that are asked."""
+"""The files to mutate randomly, and the tests to run for each."""
 _SWAPS: dict[type, type] = {
     **{ast.Eq: ast.NotEq, ast.Lt: ast.LtE, ast.Gt: ast.GtE, ast.Is: ast.IsNot, ast.In: ast.NotIn},
     **{ast.And: ast.Or, ast.Add: ast.Sub, ast.BitAnd: ast.BitOr},
@@ -66,7 +66,7 @@ _SWAPS |= {new: old for old, new in _SWAPS.items()}
 
 @dataclass(frozen=True)
 class Mutant:
-    """One file of `provision/` with a defect, and the tests that are to find it."""
+    """A mutated file of `provision/`, and the tests that should detect it."""
 
     name: str
     file: str
@@ -75,7 +75,7 @@ class Mutant:
 
 
 def known() -> Iterator[Mutant]:
-    """Gives the failures of the table; ends the program where one does not fit."""
+    """Yield the mutants in mutants.toml. Exit if one no longer applies."""
     for name, row in tomllib.loads(KNOWN.read_text()).items():
         text = (ROOT / ROOM / row["file"]).read_text()
         file, _, test = row["test"].partition("::")
@@ -88,7 +88,7 @@ def known() -> Iterator[Mutant]:
 
 
 def _changes(node: ast.AST) -> Iterator[ast.AST]:
-    """Gives what may stand in a node's place: another operator, the opposite, nothing."""
+    """Yield replacements for a node: a swapped operator, a negation or ``pass``."""
     match node:
         case ast.Compare(left, [op], others) if type(op) in _SWAPS:
             yield ast.Compare(left, [_SWAPS[type(op)]()], others)
@@ -105,28 +105,35 @@ def _changes(node: ast.AST) -> Iterator[ast.AST]:
 
 
 def possible() -> Iterator[Mutant]:
-    """Gives every small change in the bodies of the functions that are scored."""
+    """Yield every single-node mutation of the function bodies in `TESTS_BY_SOURCE`."""
     for file, tests in SCORED.items():
         text = (ROOT / ROOM / file).read_bytes()
-        starts = [0]
+        line_offsets = [0]
         for line in text.splitlines(keepends=True):
-            starts.append(starts[-1] + len(line))
-        functions = (one for one in ast.walk(ast.parse(text)) if isinstance(one, ast.FunctionDef))
-        nodes = {id(node): node for one in functions for part in one.body for node in ast.walk(part)}
+            line_offsets.append(line_offsets[-1] + len(line))
+        functions = (
+            function for function in ast.walk(ast.parse(text)) if isinstance(function, ast.FunctionDef)
+        )
+        nodes = {
+            id(node): node
+            for function in functions
+            for statement in function.body
+            for node in ast.walk(statement)
+        }
         for node in nodes.values():
             for change in _changes(node):
                 assert isinstance(node, (ast.expr, ast.stmt)) and node.end_lineno and node.end_col_offset
-                begin = starts[node.lineno - 1] + node.col_offset
-                end = starts[node.end_lineno - 1] + node.end_col_offset
+                begin = line_offsets[node.lineno - 1] + node.col_offset
+                end = line_offsets[node.end_lineno - 1] + node.end_col_offset
                 new = ast.unparse(change) if isinstance(change, ast.stmt) else f"({ast.unparse(change)})"
                 name = f"{file}:{node.lineno}: {ast.unparse(node)[:70]} -> {new[:70]}"
                 yield Mutant(name, file, (text[:begin] + new.encode() + text[end:]).decode(), tests)
 
 
 def found(mutant: Mutant, copy: Path, marks: Sequence[str] = ()) -> str:
-    """Says how the tests find it: one fails, or hangs. Nothing where they pass."""
+    """Test a mutant. Return "found" on a failure, "hangs" on a timeout, or "" if it survives."""
     file = copy / ROOM / mutant.file
-    before = file.read_text()
+    original = file.read_text()
     file.write_text(mutant.text)
     command = [
         sys.executable,
@@ -142,21 +149,23 @@ def found(mutant: Mutant, copy: Path, marks: Sequence[str] = ()) -> str:
     env = os.environ | {"PYTHONPATH": str(copy / "src"), "PYTHONDONTWRITEBYTECODE": ""}
     try:
         shutil.rmtree(file.with_name("__pycache__"), ignore_errors=True)
-        tests = [str(TESTS / one) for one in mutant.tests]
-        done = subprocess.run(
+        tests = [str(TESTS / test) for test in mutant.tests]
+        result = subprocess.run(
             [*command, *tests], cwd=ROOT, env=env, capture_output=True, text=True, check=False
         )
     finally:
         _end_runners(copy)
-        file.write_text(before)
+        file.write_text(original)
         shutil.rmtree(file.with_name("__pycache__"), ignore_errors=True)
-    if done.returncode not in (0, 1):
-        sys.exit(f"{mutant.name}: the tests did not run\n{done.stdout[-2000:]}{done.stderr[-2000:]}")
-    return "" if done.returncode == 0 else "hangs" if "+ Timeout +" in done.stdout else "found"
+    if result.returncode not in (0, 1):
+        sys.exit(f"{mutant.name}: the tests did not run\n{result.stdout[-2000:]}{result.stderr[-2000:]}")
+    if result.returncode == 0:
+        return ""
+    return "hangs" if "+ Timeout +" in result.stdout else "found"
 
 
 def _end_runners(copy: Path) -> None:
-    """A runner outlives who started it, and with a defect it may spin for ever."""
+    """Kill leftover runners. They outlive their parent, and a mutated one may never exit."""
     for process in psutil.process_iter(["cmdline"]):
         if any(word.startswith(str(copy / "state")) for word in process.info["cmdline"] or ()):
             with suppress(psutil.NoSuchProcess):
@@ -164,13 +173,14 @@ def _end_runners(copy: Path) -> None:
 
 
 def main(what: str = "check", *more: str) -> int:
-    """Runs one of the three commands."""
     if what == "drawn":
-        every = list(possible())
-        chosen = random.Random(int(more[1]) if more[1:] else 1).sample(every, min(int(more[0]), len(every)))
-        print(f"{len(chosen)} of {len(every)} changes")
+        all_mutants = list(possible())
+        chosen = random.Random(int(more[1]) if more[1:] else 1).sample(
+            all_mutants, min(int(more[0]), len(all_mutants))
+        )
+        print(f"{len(chosen)} of {len(all_mutants)} changes")
     else:
-        chosen = [one for one in known() if not more or one.name in more]
+        chosen = [candidate for candidate in known() if not more or candidate.name in more]
     if what == "check":
         print(f"{len(chosen)} known failures fit, {len(list(possible()))} changes can be drawn")
         return 0
@@ -179,12 +189,15 @@ def main(what: str = "check", *more: str) -> int:
         shutil.copytree(ROOT / "src", Path(folder, "src"))
         Path(folder, "data").symlink_to(ROOT / "data")
         marks = ("-m", "not long") if what == "drawn" else ()
-        for one in {mutant.tests: mutant for mutant in chosen}.values():
-            if found(replace(one, text=(ROOT / ROOM / one.file).read_text()), Path(folder), marks):
-                sys.exit(f"{', '.join(one.tests)}: red without any defect")
+        for candidate in {mutant.tests: mutant for mutant in chosen}.values():
+            if found(
+                replace(candidate, text=(ROOT / ROOM / candidate.file).read_text()), Path(folder), marks
+            ):
+                sys.exit(f"{', '.join(candidate.tests)}: red without any defect")
         for mutant in chosen:
-            caught += bool(seen := found(mutant, Path(folder), marks))
-            print(f"{seen or 'NOT FOUND':9} {mutant.name}", flush=True)
+            outcome = found(mutant, Path(folder), marks)
+            caught += bool(outcome)
+            print(f"{outcome or 'NOT FOUND':9} {mutant.name}", flush=True)
     print(f"{caught} of {len(chosen)} found")
     return int(what == "known" and caught < len(chosen))
 

@@ -1,16 +1,16 @@
-"""The notebooks: made from their sources, executed, stripped of what changes from run to run, and compared.
+"""Build, execute and check the notebooks.
 
-    python scripts/notebooks.py build          # made of notebooks/source/*.py; outputs that still belong are kept
-    python scripts/notebooks.py run [NAME ...] # executed from top to bottom, stripped, written
-    python scripts/notebooks.py run --record   # ... and what varies from run to run is recorded anew, too
-    python scripts/notebooks.py check          # is every notebook what its source says? exit code 1 if not
-    python scripts/notebooks.py check --run    # ... and do its outputs come out the same?
+    python scripts/notebooks.py build          # build from notebooks/source/*.py, keeping unchanged cells' outputs
+    python scripts/notebooks.py run [NAME ...] # execute, strip transient output and save
+    python scripts/notebooks.py run --record   # also replace the outputs of nondeterministic cells
+    python scripts/notebooks.py check          # exit with 1 if a notebook differs from its source
+    python scripts/notebooks.py check --run    # also execute and compare the outputs
 
-The source of truth is the py:percent file. A cell tagged `varies` comes out another way each time: the output of one
-recorded run is kept, so that whoever reads the notebook before running it sees the whole story, and is never compared.
-A recording executes a notebook twice and keeps the second time, in which panels show how it went. Widget views and
-widget state are never kept: what a panel says in plain HTML is. Notebooks 02 and 05 work on the embedded cluster and
-change it, which `run` approves by MESHLAB_APPROVE=embedded.
+The py:percent files are the source of truth. Cells tagged `varies` are nondeterministic. One recorded output is
+stored for readers and is never compared. Recording executes a notebook twice and saves the second run, whose
+panels show the outcome. Widget views and state are dropped, but a panel's plain HTML is saved.
+
+Notebooks 02 and 05 modify the emulated cluster, which `run` approves with MESHLAB_APPROVE=embedded.
 """
 
 from __future__ import annotations
@@ -36,12 +36,12 @@ Notebook = Any
 
 
 def names() -> list[str]:
-    """Gives the names of all notebooks, in order."""
+    """Return the sorted names of all notebooks."""
     return sorted(path.stem for path in SOURCE.glob("*.py"))
 
 
 def from_source(name: str) -> Notebook:
-    """Gives the notebook that a source file says, without outputs; cell ids are the same each time."""
+    """Build a notebook from its source file, with stable cell ids and no outputs."""
     import jupytext
 
     notebook = jupytext.read(SOURCE / f"{name}.py", fmt="py:percent")
@@ -62,7 +62,7 @@ def from_source(name: str) -> Notebook:
 
 
 def committed(name: str) -> Notebook | None:
-    """Gives the notebook as it is kept; None where there is none yet."""
+    """Return the committed notebook, or None if there is none."""
     import nbformat
 
     path = NOTEBOOKS / f"{name}.ipynb"
@@ -70,7 +70,7 @@ def committed(name: str) -> Notebook | None:
 
 
 def write(name: str, notebook: Notebook) -> None:
-    """Writes a notebook, validated."""
+    """Validate and save a notebook."""
     import nbformat
 
     nbformat.validate(notebook)
@@ -78,9 +78,10 @@ def write(name: str, notebook: Notebook) -> None:
 
 
 def execute(notebook: Notebook, folder: Path, seconds: int = SECONDS, *, state: bool = False) -> Notebook:
-    """Runs a notebook from top to bottom in a folder and gives it back, with its outputs as they came.
+    """Execute a notebook in `folder` and return it with its raw outputs.
 
-    With `state`, the state of all widgets is kept in its metadata (for a test that looks for what must not be there).
+    With `state`, the state of all widgets is kept in its metadata (for a test that looks for what must not be
+    there).
 
     Raises
     ------
@@ -102,7 +103,7 @@ def execute(notebook: Notebook, folder: Path, seconds: int = SECONDS, *, state: 
 
 
 def stripped(notebook: Notebook) -> Notebook:
-    """Takes out of a notebook what must never be kept: widgets, progress, what a program says of itself."""
+    """Remove widgets, progress bars and stderr from a notebook, in place."""
     notebook.metadata.pop("widgets", None)
     for cell in notebook.cells:
         cell.metadata = {"tags": cell.metadata["tags"]} if cell.metadata.get("tags") else {}
@@ -118,40 +119,39 @@ def _kept(outputs: Iterable[Any]) -> Iterator[Any]:
         if "data" in output:
             output.data.pop(WIDGET_VIEW, None)
             if not any(_text(value).strip() for value in output.data.values()):
-                continue  # a bar of progress that is over
+                continue  # a finished progress bar
             output.metadata = {}
         yield output
 
 
 def varies(cell: Any) -> bool:
-    """Whether a cell comes out another way each time."""
     return VARIES in cell.metadata.get("tags", [])
 
 
 def with_record(notebook: Notebook, old: Notebook | None) -> Notebook:
-    """Puts the recorded outputs of the cells that vary in place of the new ones."""
-    known = {cell.source: cell for cell in old.cells if cell.cell_type == "code"} if old else {}
+    """Replace the outputs of nondeterministic cells with those in `old`."""
+    old_cells = {cell.source: cell for cell in old.cells if cell.cell_type == "code"} if old else {}
     for cell in notebook.cells:
-        if cell.cell_type == "code" and varies(cell) and cell.source in known:
-            cell.outputs = known[cell.source].outputs
+        if cell.cell_type == "code" and varies(cell) and cell.source in old_cells:
+            cell.outputs = old_cells[cell.source].outputs
     return notebook
 
 
 def differences(kept: Notebook, now: Notebook) -> list[str]:
-    """Gives where two notebooks differ, in words: cells, and outputs that come out another way."""
+    """Describe the differences between two notebooks' cells and outputs."""
     if len(kept.cells) != len(now.cells):
         return [f"{len(kept.cells)} cells are kept, the source has {len(now.cells)}"]
-    found = []
+    problems = []
     for old, new in zip(kept.cells, now.cells, strict=True):
         if (old.cell_type, old.source, old.metadata.get("tags", [])) != (
             new.cell_type,
             new.source,
             new.metadata.get("tags", []),
         ):
-            found.append(f"{new.id}: the source is another one")
+            problems.append(f"{new.id}: the source is another one")
         elif old.cell_type == "code" and not varies(new):
-            found += [f"{new.id}: {text}" for text in _output_differences(old.outputs, new.outputs)]
-    return found
+            problems += [f"{new.id}: {text}" for text in _output_differences(old.outputs, new.outputs)]
+    return problems
 
 
 def _output_differences(old: list[Any], new: list[Any]) -> Iterator[str]:
@@ -161,14 +161,14 @@ def _output_differences(old: list[Any], new: list[Any]) -> Iterator[str]:
     for before, after in zip(old, new, strict=True):
         if before.get("text", "") != after.get("text", ""):
             yield f"printed {after.get('text', '')!r}, kept {before.get('text', '')!r}"
-        kept = before.get("data", {})
-        made = after.get("data", {})
-        if set(kept) != set(made):
-            yield f"shows {sorted(made)}, kept {sorted(kept)}"
+        stored = before.get("data", {})
+        current = after.get("data", {})
+        if set(stored) != set(current):
+            yield f"shows {sorted(current)}, kept {sorted(stored)}"
             continue
-        for kind in kept:
-            old_text, old_pictures = without_pictures(_text(kept[kind]))
-            new_text, new_pictures = without_pictures(_text(made[kind]))
+        for kind in stored:
+            old_text, old_pictures = without_pictures(_text(stored[kind]))
+            new_text, new_pictures = without_pictures(_text(current[kind]))
             if old_text.strip() != new_text.strip():
                 yield f"{kind} came out another way{_where(old_text, new_text)}"
             if len(old_pictures) != len(new_pictures):
@@ -178,7 +178,9 @@ def _output_differences(old: list[Any], new: list[Any]) -> Iterator[str]:
 
 
 def _text(value: Any) -> str:
-    return value if isinstance(value, str) else "".join(value) if isinstance(value, list) else repr(value)
+    if isinstance(value, str):
+        return value
+    return "".join(value) if isinstance(value, list) else repr(value)
 
 
 def _where(old: Any, new: Any) -> str:
@@ -187,40 +189,40 @@ def _where(old: Any, new: Any) -> str:
 
 
 def without_pictures(html: str) -> tuple[str, list[str]]:
-    """Gives a text without the pictures in it, and the pictures."""
-    inside = r"(?<=data:image/png;base64,)[A-Za-z0-9+/=]+"
-    return re.sub(inside, "", html), re.findall(inside, html)
+    """Return the HTML without its inline PNG data, and the removed images."""
+    pattern = r"(?<=data:image/png;base64,)[A-Za-z0-9+/=]+"
+    return re.sub(pattern, "", html), re.findall(pattern, html)
 
 
 def same_maker(*pictures: str) -> bool:
-    """Whether pictures were made by the same version of matplotlib: only then are they the same bit by bit."""
-    makers = {re.search(rb"Software\x00([^\x00]*?),", base64.b64decode(picture)) for picture in pictures}
-    return len({maker and maker.group(1) for maker in makers}) == 1
+    """Return whether one matplotlib version rendered all images. Only then can their bytes be compared."""
+    versions = {re.search(rb"Software\x00([^\x00]*?),", base64.b64decode(picture)) for picture in pictures}
+    return len({version and version.group(1) for version in versions}) == 1
 
 
 def run(name: str, folder: Path | None = None, times: int = 1) -> Notebook:
-    """Executes a notebook as its source says, in a folder of its own, and gives it, stripped, as of the last time."""
+    """Execute a notebook's source `times` times in a separate folder. Return the last run, stripped."""
     if folder is None:
         with tempfile.TemporaryDirectory() as scratch:
             return run(name, Path(scratch), times)
-    place = folder / "notebooks"
-    place.mkdir(parents=True, exist_ok=True)
+    working_dir = folder / "notebooks"
+    working_dir.mkdir(parents=True, exist_ok=True)
     for _ in range(times):
-        notebook = stripped(execute(from_source(name), place))
+        notebook = stripped(execute(from_source(name), working_dir))
     return notebook
 
 
 def build(name: str) -> None:
-    """Makes a notebook of its source; cells whose source is as before keep their outputs."""
+    """Rebuild a notebook from its source. Unchanged cells keep their outputs."""
     notebook = from_source(name)
     old = committed(name)
-    known = {cell.source: cell for cell in old.cells if cell.cell_type == "code"} if old else {}
+    old_cells = {cell.source: cell for cell in old.cells if cell.cell_type == "code"} if old else {}
     if old:
         notebook.metadata = old.metadata
     for cell in notebook.cells:
-        if cell.cell_type == "code" and cell.source in known:
-            cell.outputs = known[cell.source].outputs
-            cell.execution_count = known[cell.source].execution_count
+        if cell.cell_type == "code" and cell.source in old_cells:
+            cell.outputs = old_cells[cell.source].outputs
+            cell.execution_count = old_cells[cell.source].execution_count
     write(name, notebook)
 
 
@@ -232,32 +234,34 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("names", nargs="*", help="default: all")
     parser.add_argument("--run", action="store_true", help="check: execute them too")
     parser.add_argument("--record", action="store_true", help="run: record anew what varies, too")
-    given = parser.parse_intermixed_args(arguments)
-    # Databases of chains grow: the outputs that are kept are those of 1 December 2026.
+    options = parser.parse_intermixed_args(arguments)
+    # Blockchain database sizes depend on the date, so pin it to 1 December 2026.
     os.environ["SOURCE_DATE_EPOCH"] = "1796083200"
     os.environ.setdefault("MESHLAB_APPROVE", "embedded")
-    wrong = 0
-    for name in given.names or names():
-        found: list[str] = []
-        if given.what == "build":
+    outdated_count = 0
+    for name in options.names or names():
+        problems: list[str] = []
+        if options.what == "build":
             build(name)
-        elif given.what == "run":
-            write(name, run(name, times=2) if given.record else with_record(run(name), committed(name)))
+        elif options.what == "run":
+            write(name, run(name, times=2) if options.record else with_record(run(name), committed(name)))
         else:
-            kept = committed(name)
-            now = run(name) if given.run else None
-            found = ["there is no notebook yet: run `build`"] if kept is None else []
-            if kept is not None:
-                found = differences(kept, now) if now else source_differences(kept, from_source(name))
-            for text in found:
+            stored = committed(name)
+            current = run(name) if options.run else None
+            problems = ["there is no notebook yet: run `build`"] if stored is None else []
+            if stored is not None:
+                problems = (
+                    differences(stored, current) if current else source_differences(stored, from_source(name))
+                )
+            for text in problems:
                 print(f"{name}: {text}", file=sys.stderr)
-            wrong += bool(found)
-        print(f"{name}: {'differs' if found else 'ok'}")
-    return 1 if wrong else 0
+            outdated_count += bool(problems)
+        print(f"{name}: {'differs' if problems else 'ok'}")
+    return 1 if outdated_count else 0
 
 
 def source_differences(kept: Notebook, source: Notebook) -> list[str]:
-    """Gives where a kept notebook is not what its source says; outputs are not looked at."""
+    """Clear the outputs of both notebooks and describe the remaining differences."""
     for cell in (*kept.cells, *source.cells):
         if cell.cell_type == "code":
             cell.outputs = []

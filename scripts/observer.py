@@ -1,9 +1,10 @@
-"""Fits the observer's model (``data/observer.csv``) to incidents of known cause that `real_faults.py` has kept.
+"""Fit the observation model (``data/observer.csv``) to the labelled incidents saved by `real_faults.py`.
 
-python scripts/observer.py incidents    # prints the table; without a folder, what is assumed before any incident
+python scripts/observer.py incidents    # print the table; without a folder, print the prior
 
-Each true cause is simulated, and placed where it fits best. What was seen where a sign was expected is counted, each
-lane of an incident as one observation, and added to what is assumed; so are the changes before any fault.
+Each true cause is simulated at its best-fitting onset. Pairs of expected and observed states are counted and
+added to the prior, with each state series of an incident weighing one observation. State changes before any
+fault count as noise.
 """
 
 from __future__ import annotations
@@ -33,22 +34,22 @@ from meshlab.model import State, Topology
 from meshlab.parameters import Parameters
 
 WELL, TROUBLED = (200.0, 0.2), (4.0, 0.15)
-"""What is assumed, as observations of the expected sign and of each other: where up is expected, and elsewhere."""
+"""Pseudo-counts for the expected state and for each other state."""
 CERTAIN = (("machine", State.UNREACHABLE), ("boot", State.BOOTING))
-"""Who has no power does not answer, who boots gets another id: where it seems otherwise, only the time was wrong."""
+"""A powered-off machine never responds, and a reboot always changes the boot id. Exceptions are timing errors."""
 CALM_S, STRAYS = 20_000.0, 0.5
-"""So many seconds of calm with so many stray changes are assumed for each sort of lane."""
+"""The prior noise rate for each kind of series."""
 WHOLE_S = 15.0
-"""A sign that is expected for less counts for less than one observation."""
+"""A state that is expected for less time than this counts as a fraction of an observation."""
 SPREADS = {"machine": 0.2, "boot": 0.2}
-"""Where times are more exact than elsewhere: who has no power is silent at once."""
+"""Narrower timing spreads, because a machine stops responding as soon as it loses power."""
 FACTS = ("member", "kubelet", "node", "boot", "management", "disk")
-"""Lanes in which somebody says a thing outright. They are so much more seldom wrong, as is a machine's silence:"""
+"""Series whose state is reported, not inferred. `RARITY_FACTOR` scales their error rate, and that of unreachability."""
 SELDOM = 0.03
 
 
 class Counts:
-    """What was seen."""
+    """Statistics accumulated over incidents, by kind of series."""
 
     def __init__(self) -> None:
         self.pairs: Counter[tuple[str, int, int]] = Counter()
@@ -57,54 +58,63 @@ class Counts:
         self.lags: dict[str, list[float]] = defaultdict(list)
 
     def quiet(self, what: Seen, until: float) -> None:
-        for sort, own in zip(what.sorts, what.stretches, strict=True):
-            self.calm[sort] += sum(min(one.end, until) - one.start for one in own if one.start < until)
-            self.strays[sort] += sum(one.sign > 0 and one.start < until for one in own[1:])
+        for series_kind, intervals in zip(what.sorts, what.stretches, strict=True):
+            self.calm[series_kind] += sum(
+                min(interval.end, until) - interval.start for interval in intervals if interval.start < until
+            )
+            self.strays[series_kind] += sum(
+                interval.sign > 0 and interval.start < until for interval in intervals[1:]
+            )
 
     def add(self, what: Seen, score: Score, looks: ObservationModel) -> None:
         self.quiet(what, score.time - 2.0)
-        foretold = score.foretold
-        for row, (sort, own) in enumerate(zip(what.sorts, what.stretches, strict=True)):
-            lane = foretold.expected[foretold.rows.index(row)] if row in foretold.rows else None
+        prediction = score.foretold
+        for row, (series_kind, intervals) in enumerate(zip(what.sorts, what.stretches, strict=True)):
+            series = prediction.expected[prediction.rows.index(row)] if row in prediction.rows else None
             seconds: Counter[tuple[int, int]] = Counter()
-            for one in own if not own[0].sign else ():
-                for since in np.arange(max(one.start - score.time, 0.0), one.end - score.time):
+            for interval in intervals if not intervals[0].sign else ():
+                for since in np.arange(max(interval.start - score.time, 0.0), interval.end - score.time):
                     shares = (
-                        np.ones(1) if lane is None else lane[np.searchsorted(foretold.instants[:-1], since)]
+                        np.ones(1)
+                        if series is None
+                        else series[np.searchsorted(prediction.instants[:-1], since)]
                     )
-                    seconds[int(shares.argmax()), one.sign] += float(shares.max() > 0.7)
-            for (expected, sign), long in seconds.items():
-                whole = sum(each for (other, _), each in seconds.items() if other == expected)
-                if (sort, SIGNS[sort][expected]) not in CERTAIN or sign == expected:
-                    self.pairs[sort, expected, sign] += long / max(whole, WHOLE_S)
-            first = next((one.start for one in own[1:] if one.sign), None)
-            if lane is not None and first is not None and (lane[:, 0] < 0.5).any():
-                due = foretold.instants[(lane[:, 0] < 0.5).argmax()] - looks[f"{sort}.lag"]
-                self.lags[sort].append(first - score.time - due)
+                    seconds[int(shares.argmax()), interval.sign] += float(shares.max() > 0.7)
+            for (expected, state), duration_s in seconds.items():
+                total_s = sum(pair_s for (other, _), pair_s in seconds.items() if other == expected)
+                if (series_kind, SIGNS[series_kind][expected]) not in CERTAIN or state == expected:
+                    self.pairs[series_kind, expected, state] += duration_s / max(total_s, WHOLE_S)
+            first = next((interval.start for interval in intervals[1:] if interval.sign), None)
+            if series is not None and first is not None and (series[:, 0] < 0.5).any():
+                due = prediction.instants[(series[:, 0] < 0.5).argmax()] - looks[f"{series_kind}.lag"]
+                self.lags[series_kind].append(first - score.time - due)
 
     def rows(self) -> Iterator[tuple[str, float, str]]:
-        for sort, signs in SIGNS.items():
-            lags = self.lags[sort]
-            calm = self.calm[sort]
-            yield f"{sort}.spread", SPREADS.get(sort, 0.45), "[E]"
-            yield f"{sort}.lag", max(0.0, median([0.5, *lags])), _source(len(lags), "lanes")
+        for series_kind, states in SIGNS.items():
+            lags = self.lags[series_kind]
+            quiet_s = self.calm[series_kind]
+            yield f"{series_kind}.spread", SPREADS.get(series_kind, 0.45), "[E]"
+            yield f"{series_kind}.lag", max(0.0, median([0.5, *lags])), _source(len(lags), "lanes")
             yield (
-                f"{sort}.stray",
-                (STRAYS * (SELDOM if sort in FACTS else 1) + self.strays[sort]) / (CALM_S + calm),
-                _source(calm, "s"),
+                f"{series_kind}.stray",
+                (STRAYS * (SELDOM if series_kind in FACTS else 1) + self.strays[series_kind])
+                / (CALM_S + quiet_s),
+                _source(quiet_s, "s"),
             )
-            for expected, name in enumerate(signs):
-                counted = [self.pairs[sort, expected, sign] for sign in range(len(signs))]
-                shares = [count + assumed(sort, expected, sign) for sign, count in enumerate(counted)]
-                for sign, count in zip(signs, shares, strict=True):
-                    yield f"{sort}.{name}.{sign}", count / sum(shares), _source(sum(counted), "lanes")
+            for expected, name in enumerate(states):
+                counted = [self.pairs[series_kind, expected, state] for state in range(len(states))]
+                shares = [
+                    count + assumed(series_kind, expected, state) for state, count in enumerate(counted)
+                ]
+                for state, count in zip(states, shares, strict=True):
+                    yield f"{series_kind}.{name}.{state}", count / sum(shares), _source(sum(counted), "lanes")
 
     def looks(self) -> ObservationModel:
         return ObservationModel({name: value for name, value, _ in self.rows()})
 
 
 def assumed(sort: str, expected: int, sign: int) -> float:
-    """Gives as how many observations it is assumed that a sign is seen where another, or the same, is expected."""
+    """Return the prior count for observing `state` when `expected` is predicted."""
     same, other = TROUBLED if expected else WELL
     if sign == expected:
         return same
@@ -112,7 +122,7 @@ def assumed(sort: str, expected: int, sign: int) -> float:
         return other * SELDOM**5
     if sort == "machine" and SIGNS[sort][sign] is State.UNREACHABLE:
         return other * SELDOM ** (3 if expected else 1)
-    if sort == "disk" and expected:  # one that only gives errors is still listed
+    if sort == "disk" and expected:  # a disk that only returns errors is still listed
         return same
     if sort in FACTS:
         return other * SELDOM ** (2 if expected else 1)
@@ -127,12 +137,13 @@ def _source(count: float, of: str) -> str:
 
 
 def played(truth: Truth, topology: Topology) -> list[Candidate]:
-    """Gives the candidates that are a true cause, or what it does."""
+    """Return the candidates that match the true cause or its effect."""
     return [
-        one
-        for one in candidates(topology)
-        if one.fault and truth.kind in (word := word_of(one, topology), *FAULTS[word].explained_by)
-        if {*one.components, *one.fault.names}.issuperset(truth.components)
+        candidate
+        for candidate in candidates(topology)
+        if candidate.fault
+        and truth.kind in (fault_id := word_of(candidate, topology), *FAULTS[fault_id].explained_by)
+        if {*candidate.components, *candidate.fault.names}.issuperset(truth.components)
     ]
 
 
@@ -145,23 +156,29 @@ def counted(cases: Sequence[Path], looks: ObservationModel) -> Counts:
         topology = incident.topology
         observed = without_stalls(with_parts(incident.watched), incident.topology)
         window = Window(0.0, observed.horizon, ())
-        what = seen(observed, sorts_of(topology), window, looks)
+        observations = seen(observed, sorts_of(topology), window, looks)
         if truths[0].kind == NOTHING:
-            counts.quiet(what, observed.horizon)
-        elif what.troubles and len(truths) == 1 and (known := played(truths[0], topology)):
-            stage = staged(topology, observed, window, what.troubles[0].start, Parameters.embedded(), 0, {})
-            ranked = Search(stage, Scales(what, looks), window, known, {}, None).found().ranked
-            for best in [one for one in ranked if len(one.parts) == 1][:1]:
-                counts.add(what, best.score, looks)
+            counts.quiet(observations, observed.horizon)
+        elif observations.troubles and len(truths) == 1 and (true_candidates := played(truths[0], topology)):
+            stage = staged(
+                topology, observed, window, observations.troubles[0].start, Parameters.embedded(), 0, {}
+            )
+            ranked = (
+                Search(stage, Scales(observations, looks), window, true_candidates, {}, None).found().ranked
+            )
+            for best in [hypothesis for hypothesis in ranked if len(hypothesis.parts) == 1][:1]:
+                counts.add(observations, best.score, looks)
     return counts
 
 
 def main() -> None:
-    asked = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    asked.add_argument("folders", type=Path, nargs="*", help="in which incidents are kept")
-    cases = cases_in(asked.parse_args().folders)
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("folders", type=Path, nargs="*", help="in which incidents are kept")
+    cases = cases_in(parser.parse_args().folders)
     counts = Counts()
-    for _ in range(2):  # the second time with the lags that the first has found
+    for _ in range(2):  # the second pass uses the lags fitted by the first
         counts = counted(cases, counts.looks())
     table = csv.writer(sys.stdout, lineterminator="\n")
     table.writerow(("name", "value", "source"))

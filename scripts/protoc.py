@@ -1,7 +1,7 @@
-"""Compiles src/meshlab/live/proto/*.proto into src/meshlab/live/_generated (messages and type stubs).
+"""Compile src/meshlab/live/proto/*.proto into src/meshlab/live/_generated (messages and type stubs).
 
-Run it after a change of a .proto file; ``--check`` says (exit code) whether the committed code is current.
-Services need no generated code: :mod:`meshlab.live.rpc` makes stubs and handlers from the descriptors.
+Run it after changing a .proto file. ``--check`` exits with 1 if the committed code is outdated. Services need
+no generated code: :mod:`meshlab.live.rpc` builds stubs and handlers from the descriptors.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def compile_into(target: Path) -> None:
 
 
 def generated(root: Path) -> dict[str, str]:
-    """Name and text of each generated file."""
+    """Return the text of each generated file by name."""
     return {path.name: path.read_text() for path in sorted(root.glob("*_pb2.py*"))}
 
 

@@ -1,7 +1,7 @@
-"""Numbers that others published of raft beside the simulator's: the tables of docs/validation.md.
+"""Compare published Raft results with the simulator, for the tables in docs/validation.md.
 
-python scripts/published.py               # some minutes
-python scripts/published.py --count 20    # so many elections for each row
+python scripts/published.py               # takes a few minutes
+python scripts/published.py --count 20    # elections per row
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ SEEDS = 10
 
 
 def split_votes(count: int) -> Iterator[str]:
-    """How often nobody wins the first term: five members, four alive, 100 ms between the time-outs' ends."""
+    """Yield rows for the split-vote rate, with four of five members alive and a timeout range of 100 ms."""
     for latency, published in ((0.001, 0.06), (0.01, 5.2), (0.02, 18.1)):
-        found = elections(Study((0.1, 0.2), (latency, latency)), count)
-        split = share(sum(one.terms > 1 for one in found), count)
+        results = elections(Study((0.1, 0.2), (latency, latency)), count)
+        split = share(sum(election.terms > 1 for election in results), count)
         yield (
             f"| split votes, {1000 * latency:g} ms one way | {published} % "
             f"| {100 * split.share:.2f} % [{100 * split.low:.2f}, {100 * split.high:.2f}] |"
@@ -31,24 +31,26 @@ def split_votes(count: int) -> Iterator[str]:
 
 
 def far_apart(count: int) -> Iterator[str]:
-    """Five members 30 to 40 ms apart, time-outs of 300 to 600 ms, from the last heartbeat to a new leader."""
+    """Yield rows for the time from the last heartbeat to a new leader, with members 30 to 40 ms apart."""
     import numpy as np
 
-    for failed, mean, most in ((1, 475, 1.5), (2, 650, 3.0)):
+    for failed, mean, bound_s in ((1, 475, 1.5), (2, 650, 3.0)):
         study = Study((0.3, 0.6), (0.03, 0.04), failed=failed - 1)
-        took = np.array([one.after for one in elections(study, count)])
-        half = 1.96 * took.std() / count**0.5
+        durations = np.array([election.after for election in elections(study, count)])
+        margin = 1.96 * durations.std() / count**0.5
         yield (
-            f"| new leader far apart, {failed} of 5 failed | mean about {mean} ms, 99.9 % within {most:g} s "
-            f"| {1000 * took.mean():.0f} ms [{1000 * (took.mean() - half):.0f}, {1000 * (took.mean() + half):.0f}], "
-            f"{np.quantile(took, 0.999):.1f} s |"
+            f"| new leader far apart, {failed} of 5 failed | mean about {mean} ms, 99.9 % within {bound_s:g} s "
+            f"| {1000 * durations.mean():.0f} ms "
+            f"[{1000 * (durations.mean() - margin):.0f}, {1000 * (durations.mean() + margin):.0f}], "
+            f"{np.quantile(durations, 0.999):.1f} s |"
         )
 
 
 def side_by_side(count: int) -> Iterator[str]:
-    """Five servers of one room; the leader dies anywhere in the half time-out between two heartbeats.
+    """Yield rows for five servers on a LAN, whose leader dies at a random point between two heartbeats.
 
-    What a vote's write to disk takes is published as a mean with the network's share, not how it varies: both ends.
+    Heartbeats are half a timeout apart. The source gives a vote's disk write time only as a mean that includes
+    the network, so both extremes are simulated.
     """
     import numpy as np
 
@@ -57,52 +59,54 @@ def side_by_side(count: int) -> Iterator[str]:
         (150, 200, "longest of 1,000: 513 ms"),
         (12, 24, "mean 35 ms, longest 152 ms"),
     ):
-        told = []
+        summaries = []
         for write in (0.0, 0.015):
             study = Study((low / 1000, high / 1000), (1e-4, 2e-4), (0.0, write))
-            since = random.Random(1)
-            took = 1000 * np.array([one.after for one in elections(study, count)])
-            took -= [since.uniform(0, low / 2) for _ in took]
-            told.append(f"median {np.median(took):.0f}, mean {took.mean():.0f}, longest {took.max():.0f} ms")
-        yield f"| new leader in one room, time-outs {low} to {high} ms | {published} | {' to '.join(told)} |"
+            rng = random.Random(1)
+            durations = 1000 * np.array([election.after for election in elections(study, count)])
+            durations -= [rng.uniform(0, low / 2) for _ in durations]
+            summaries.append(
+                f"median {np.median(durations):.0f}, mean {durations.mean():.0f}, longest {durations.max():.0f} ms"
+            )
+        yield f"| new leader in one room, time-outs {low} to {high} ms | {published} | {' to '.join(summaries)} |"
 
 
 def rolls(count: int) -> Iterator[str]:
-    """The reference's masters replaced one after the other, the leader last: the longest time without the API."""
+    """Yield rows for the longest API outage while control-plane nodes are replaced in turn, leader last."""
     import numpy as np
 
     from meshlab import reference
     from meshlab.simulate import parse_scenario, simulate
 
     cluster = reference()
-    for what, fault, published in (
+    for label, fault, published in (
         ("the leader dies with its machine", "fail: {}, for: 3m", "5, 7 and 8 s"),
         ("the leader hands over", "restart: {}", "1, 1 and 3 s"),
     ):
         faults = [f"  - {{at: {10 * n}m, {fault.format(f'master-{m}')}}}" for n, m in enumerate((2, 3, 1), 1)]
         text = "\n".join(("name: roll", "horizon: 1h", "leaders: {etcd: master-1}", "faults:", *faults))
-        told = simulate(cluster, parse_scenario(text, cluster), replicates=count, seed=1)
+        result = simulate(cluster, parse_scenario(text, cluster), replicates=count, seed=1)
         longest = [
             max(
                 i.end - i.start
-                for i in one.intervals
+                for i in timeline.intervals
                 if i.component == "kubernetes-api" and not i.state.serving
             )
-            for one in told.timelines
+            for timeline in result.timelines
         ]
         low, mid, high = np.quantile(longest, (0.05, 0.5, 0.95))
-        write = told.clients["kubernetes-api"]["write"].p50
+        write = result.clients["kubernetes-api"]["write"].p50
         yield (
-            f"| masters replaced, {what} | {published} | {mid:.2g} s ({low:.2g} to {high:.2g}); "
+            f"| masters replaced, {label} | {published} | {mid:.2g} s ({low:.2g} to {high:.2g}); "
             f"a write under way {write:.2g} s |"
         )
 
 
 def partitions(seeds: int) -> Iterator[str]:
-    """What becomes of a group in a partial partition, under each set of rules."""
+    """Yield rows for the outcome of each partial partition under each Raft variant."""
     for name, partition in PARTITIONS.items():
-        found = [{outcome(partition, rules, seed) for seed in range(seeds)} for rules in RULES.values()]
-        yield f"| {name} | {' | '.join(' or '.join(sorted(one)) for one in found)} |"
+        results = [{outcome(partition, rules, seed) for seed in range(seeds)} for rules in RULES.values()]
+        yield f"| {name} | {' | '.join(' or '.join(sorted(outcomes)) for outcomes in results)} |"
 
 
 def main() -> None:

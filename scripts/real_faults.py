@@ -1,11 +1,11 @@
-"""Breaks an embedded cluster again and again, watches it, and keeps each incident with its true cause.
+"""Inject faults into an emulated cluster and record each incident with its true cause.
 
-python scripts/real_faults.py incidents            # every fault once, pairs, and quiet watches: about an hour
-python scripts/real_faults.py incidents --list     # says which, and does nothing
-MESHLAB_REAL=incidents pytest -s -m long tests/incident/accuracy/test_real.py    # judges them
+python scripts/real_faults.py incidents            # single faults, pairs and fault-free runs; about an hour
+python scripts/real_faults.py incidents --list     # only list the incidents
+MESHLAB_REAL=incidents pytest -s -m long tests/incident/accuracy/test_real.py    # evaluate the diagnoses
 
-Order, who is hit and whether it is healed while it is watched are drawn from the seed. After each fault the cluster is
-brought back to its spec, so that its logs tell of the faults before, too.
+The seed determines the order, the targets and which faults heal during the recording. The cluster is repaired
+and reused between incidents, so its logs also contain earlier faults.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ ON_ONE_CLUSTER = 15
 
 
 class Blow(NamedTuple):
-    """A fault of the vocabulary, and what follows ``meshlab emulate`` to make it; `heals` if it may end by itself."""
+    """A catalog fault and the ``meshlab emulate`` commands that inject it. With `heals`, it ends mid-recording."""
 
     truth: Truth
     commands: tuple[str, ...]
@@ -54,10 +54,11 @@ def blow(truth: str, *commands: str, heals: bool = False) -> Blow:
 
 
 def singles(topology: Topology, chance: Random) -> Iterator[Blow]:
-    """Gives each fault once."""
+    """Yield each fault once, with random targets."""
     cloud, racks = (site.name for site in topology.sites if topology.machines_in(site.name))
-    chains = [one for one in topology.workloads if one.role != "vault"]
-    masters, workers = ([one.name for one in some] for some in (topology.control_plane, topology.workers))
+    chains = [workload for workload in topology.workloads if workload.role != "vault"]
+    masters = [machine.name for machine in topology.control_plane]
+    workers = [machine.name for machine in topology.workers]
     for truth, *commands in (
         ("machine-lost={m}", "kill {m}"),
         ("machine-lost={w}", "kill {w}"),
@@ -103,7 +104,7 @@ def singles(topology: Topology, chance: Random) -> Iterator[Blow]:
         ("certificate-authority", "member disown {m}"),
         ("no-place", "cordon {on}"),
         ("pod-security", "restrict {on}"),
-        # what is put into what is collected
+        # Faults imitated by adding prepared data to the collected evidence.
         ("clock-skew={any}", "skew {any}"),
         ("audit-blocked={m}", "say audit-blocked {m}"),
         ("instance-impaired={m}", "say instance-impaired {m}", "pause {m}"),
@@ -129,49 +130,54 @@ def singles(topology: Topology, chance: Random) -> Iterator[Blow]:
             "any": chance.choice(masters + workers),
             "chain": chain.name,
             "on": chain.machines[0],
-            "quick": chance.choice([one.name for one in chains if one.role != "ethereum"]),
-            "geth": next(one.machines[0] for one in chains if one.role == "ethereum"),
+            "quick": chance.choice([workload.name for workload in chains if workload.role != "ethereum"]),
+            "geth": next(workload.machines[0] for workload in chains if workload.role == "ethereum"),
             "cloud": cloud,
             "racks": racks,
         }
-        made = [command.format(**names) for command in commands]
-        heals = made[0].split()[0] in ("kill", "pause", "stall-disk", "fill", "delay")
-        yield blow(truth.format(**names), *made, heals=heals and chance.random() < 0.4)
+        resolved = [command.format(**names) for command in commands]
+        heals = resolved[0].split()[0] in ("kill", "pause", "stall-disk", "fill", "delay")
+        yield blow(truth.format(**names), *resolved, heals=heals and chance.random() < 0.4)
 
 
 def pairs(topology: Topology, chance: Random) -> Iterator[tuple[Blow, Blow]]:
-    """Gives two faults that have nothing to do with each other."""
-    one, other = (machine.name for machine in chance.sample(topology.control_plane, 2))
-    first, second = chance.sample([each for each in topology.workloads if each.role != "vault"], 2)
+    """Yield pairs of independent faults."""
+    master, other_master = (machine.name for machine in chance.sample(topology.control_plane, 2))
+    first, second = chance.sample(
+        [workload for workload in topology.workloads if workload.role != "vault"], 2
+    )
     worker = first.machines[0]
 
-    def lost(name: str) -> Blow:
+    def plan_loss(name: str) -> Blow:
         return blow(f"machine-lost={name}", f"kill {name}")
 
-    yield lost(one), lost(other)
-    yield lost(worker), lost(other)
-    yield blow(f"ended={one}", f"kill etcd --machine {one}"), blow("provider-away=omni", "kill omni")
+    yield plan_loss(master), plan_loss(other_master)
+    yield plan_loss(worker), plan_loss(other_master)
+    yield blow(f"ended={master}", f"kill etcd --machine {master}"), blow("provider-away=omni", "kill omni")
     yield (
         blow(f"kubelet-away={worker}", f"kill kubelet --machine {worker}"),
-        blow(f"ended={other}", f"restart vault --machine {other}"),
+        blow(f"ended={other_master}", f"restart vault --machine {other_master}"),
     )
-    yield blow(f"process-lost={second.name}", f"kill {second.name} --machine {second.machines[0]}"), lost(one)
+    yield (
+        blow(f"process-lost={second.name}", f"kill {second.name} --machine {second.machines[0]}"),
+        plan_loss(master),
+    )
 
 
 def incidents(topology: Topology, seed: int) -> dict[str, Sequence[Blow]]:
-    """Gives the faults of each incident by its name."""
-    chance = Random(seed)
-    every: list[Sequence[Blow]] = [(one,) for one in singles(topology, chance)]
-    every += [*pairs(topology, chance), *[()] * QUIET]
-    chance.shuffle(every)
+    """Return each incident's faults, by incident name."""
+    rng = Random(seed)
+    fault_sets: list[Sequence[Blow]] = [(fault,) for fault in singles(topology, rng)]
+    fault_sets += [*pairs(topology, rng), *[()] * QUIET]
+    rng.shuffle(fault_sets)
     return {
-        f"{seed}-{number:02}-{'-and-'.join(one.truth.kind for one in faults) or 'quiet'}": faults
-        for number, faults in enumerate(every)
+        f"{seed}-{number:02}-{'-and-'.join(fault.truth.kind for fault in faults) or 'quiet'}": faults
+        for number, faults in enumerate(fault_sets)
     }
 
 
 def whole(topology: Topology, target: Target) -> bool:
-    """Applies the spec until nothing is left to do: who has just come back may not answer yet."""
+    """Apply the spec and return whether it succeeded. Retry, since restarted nodes may not respond yet."""
     deadline = time.monotonic() + WHOLE_WITHIN_S
     while time.monotonic() < deadline:
         try:
@@ -186,26 +192,26 @@ def whole(topology: Topology, target: Target) -> bool:
 
 def emulate(target: Target, command: str) -> None:
     argv = [sys.executable, "-m", "meshlab", "emulate", *command.split()]
-    own = os.environ | {"MESHLAB_STATE": str(target.directory.parent)}
-    subprocess.run(argv, check=True, env=own, stdout=subprocess.DEVNULL)
+    environment = os.environ | {"MESHLAB_STATE": str(target.directory.parent)}
+    subprocess.run(argv, check=True, env=environment, stdout=subprocess.DEVNULL)
 
 
 def record(topology: Topology, target: Target, faults: Sequence[Blow], folder: Path) -> None:
-    """Watches while faults are made; an incident one of whose commands failed is not kept as a case."""
-    chance = Random(folder.name)
-    made = threading.Event()
+    """Record the cluster while injecting faults. Label the incident only if every command succeeded."""
+    rng = Random(folder.name)
+    injected = threading.Event()
 
-    def strike() -> None:
+    def inject() -> None:
         for number, fault in enumerate(faults):
-            time.sleep(chance.uniform(0.0, 10.0) if number else 0.0)
+            time.sleep(rng.uniform(0.0, 10.0) if number else 0.0)
             for command in fault.commands:
                 emulate(target, command)
         if any(fault.heals for fault in faults):
-            time.sleep(chance.uniform(12.0, 22.0))
+            time.sleep(rng.uniform(12.0, 22.0))
             emulate(target, "heal")
-        made.set()
+        injected.set()
 
-    striking = threading.Thread(target=strike)
+    injector = threading.Thread(target=inject)
     watch(
         topology,
         target,
@@ -214,46 +220,55 @@ def record(topology: Topology, target: Target, faults: Sequence[Blow], folder: P
         interval_s=EVERY_S,
         omni=management_call(target),
         calm_s=CALM_S,
-        progress=lambda now, *_: striking.start() if now >= CALM_S and striking.ident is None else None,
+        progress=lambda now, *_: injector.start() if now >= CALM_S and injector.ident is None else None,
     )
-    striking.join()
+    injector.join()
     emulate(target, "heal")
     for fault in faults:
         if fault.commands[0].startswith("stop "):
             emulate(target, f"heal {fault.truth.components[0]}")
-    if made.is_set():
-        note(folder, [one.truth for one in faults] or [Truth(NOTHING)])
-    print(f"{folder.name}: {'kept' if made.is_set() else 'the fault was not made'}", flush=True)
+    if injected.is_set():
+        note(folder, [planned.truth for planned in faults] or [Truth(NOTHING)])
+    print(f"{folder.name}: {'kept' if injected.is_set() else 'the fault was not made'}", flush=True)
 
 
 def main() -> None:
-    asked = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    asked.add_argument("folder", type=Path, help="gets a folder for each incident; those that are there stay")
-    asked.add_argument("--seed", type=int, default=1)
-    asked.add_argument("--part", default="1/1", metavar="K/N", help="only every Nth, from the Kth on")
-    asked.add_argument("--only", nargs="+", metavar="FAULT", help="only incidents of these")
-    asked.add_argument("--list", action="store_true", help="only say which incidents there would be")
-    options = asked.parse_args()
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument(
+        "folder", type=Path, help="gets a folder for each incident; those that are there stay"
+    )
+    parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--part", default="1/1", metavar="K/N", help="only every Nth, from the Kth on")
+    parser.add_argument("--only", nargs="+", metavar="FAULT", help="only incidents of these")
+    parser.add_argument("--list", action="store_true", help="only say which incidents there would be")
+    options = parser.parse_args()
     spec = data_file("reference.yaml")
-    topology, (first, every) = load(spec), map(int, options.part.split("/"))
-    wanted = list(incidents(topology, options.seed).items())[first - 1 :: every]
-    wanted = [one for one in wanted if not options.only or any(f.truth.kind in options.only for f in one[1])]
+    topology = load(spec)
+    first, stride = map(int, options.part.split("/"))
+    selected = list(incidents(topology, options.seed).items())[first - 1 :: stride]
+    selected = [
+        incident
+        for incident in selected
+        if not options.only or any(f.truth.kind in options.only for f in incident[1])
+    ]
     if options.list:
-        print("\n".join(name for name, _ in wanted))
+        print("\n".join(name for name, _ in selected))
         return
-    left = [(name, faults) for name, faults in wanted if not (options.folder / name / CASE).exists()]
-    while left:
+    pending = [(name, faults) for name, faults in selected if not (options.folder / name / CASE).exists()]
+    while pending:
         with tempfile.TemporaryDirectory(prefix="meshlab-") as scratch:
             state = Path(scratch) / "embedded"
-            before = len(left)
+            before = len(pending)
             try:
                 target = lifecycle.up(spec, state=state)
-                while left and before - len(left) < ON_ONE_CLUSTER and whole(topology, target):
-                    name, faults = left.pop(0)
+                while pending and before - len(pending) < ON_ONE_CLUSTER and whole(topology, target):
+                    name, faults = pending.pop(0)
                     record(topology, target, faults, options.folder / name)
             finally:
                 lifecycle.down(state)
-            if len(left) == before:
+            if len(pending) == before:
                 raise SystemExit("the cluster does not come up")
 
 

@@ -1,7 +1,7 @@
-"""The rooms of the house, read from the imports: draws docs/images/rooms.png, and says where a rule is broken.
+"""Draw the package import graph (docs/images/rooms.png) and detect import cycles.
 
-``--check`` draws nothing; it ends with 1 where two modules import each other (for types too), or
-docs/rooms.txt (what the picture shows) is not what the imports say.
+``--check`` draws nothing. It exits with 1 on a cycle, including type-only imports, or if the diagram's text
+version (docs/rooms.txt) is outdated.
 """
 
 from __future__ import annotations
@@ -19,19 +19,19 @@ PACKAGE = "meshlab"
 TEXT = ROOT / "docs" / "rooms.txt"
 PICTURE = ROOT / "docs" / "images" / "rooms.png"
 MADE_BY_PROGRAMS = ("_generated", "proto")
-"""Folders that nobody walks through: the Talos and Omni messages and the code made of them."""
+"""The Talos and Omni protobuf definitions, and the code generated from them."""
 
 Graph = dict[str, set[str]]
 
 
 def modules() -> dict[str, Path]:
-    """Gives the file of every module, without generated ones."""
-    found = {}
+    """Return the path of every non-generated module, by module name."""
+    paths = {}
     for path in sorted((SOURCE / PACKAGE).rglob("*.py")):
         if not set(path.parts) & set(MADE_BY_PROGRAMS):
             name = ".".join(path.relative_to(SOURCE).with_suffix("").parts)
-            found[name.removesuffix(".__init__")] = path
-    return found
+            paths[name.removesuffix(".__init__")] = path
+    return paths
 
 
 def statements(node: ast.AST) -> Iterator[ast.AST]:
@@ -43,35 +43,35 @@ def statements(node: ast.AST) -> Iterator[ast.AST]:
 
 
 def imports() -> Graph:
-    """Gives which module imports which, type imports and imports inside of functions included."""
-    known = modules()
-    found: Graph = {name: set() for name in known}
-    for name, path in known.items():
+    """Map each module to the modules it imports, including type-only and function-level imports."""
+    paths = modules()
+    graph: Graph = {name: set() for name in paths}
+    for name, path in paths.items():
         for node in statements(ast.parse(path.read_text(encoding="utf-8"))):
             if isinstance(node, ast.Import):
-                named = [alias.name for alias in node.names]
+                imported = [alias.name for alias in node.names]
             elif isinstance(node, ast.ImportFrom) and node.module:
-                # from a package: the module of that name, where there is one
-                named = [
-                    inner if (inner := f"{node.module}.{alias.name}") in known else node.module
+                # Prefer the submodule if the imported name is one.
+                imported = [
+                    inner if (inner := f"{node.module}.{alias.name}") in paths else node.module
                     for alias in node.names
                 ]
             else:
                 continue
-            found[name] |= {
+            graph[name] |= {
                 other
-                for other in named
-                if other in known and other != name and not name.startswith(f"{other}.")
+                for other in imported
+                if other in paths and other != name and not name.startswith(f"{other}.")
             }
-    return found
+    return graph
 
 
 def circles(graph: Graph) -> list[list[str]]:
-    """Gives the groups of nodes that reach each other (Tarjan's strongly connected components), each sorted."""
+    """Return the strongly connected components with several nodes, each sorted (Tarjan's algorithm)."""
     order: dict[str, int] = {}
     low: dict[str, int] = {}
     stack: list[str] = []
-    found = []
+    cycles = []
 
     def visit(node: str) -> None:
         order[node] = low[node] = len(order)
@@ -83,45 +83,45 @@ def circles(graph: Graph) -> list[list[str]]:
             elif other in stack:
                 low[node] = min(low[node], order[other])
         if low[node] == order[node]:
-            place = stack.index(node)
-            part = stack[place:]
-            del stack[place:]
-            if len(part) > 1:
-                found.append(sorted(part))
+            index = stack.index(node)
+            component = stack[index:]
+            del stack[index:]
+            if len(component) > 1:
+                cycles.append(sorted(component))
 
     for node in sorted(graph):
         if node not in order:
             visit(node)
-    return found
+    return cycles
 
 
 def inside(room: str, graph: Graph) -> Graph:
-    """Gives which part of a room imports which: its folders and its own modules."""
-    found: Graph = defaultdict(set)
+    """Return the import graph among a package's direct modules and subpackages."""
+    subgraph: Graph = defaultdict(set)
     prefix = f"{room}."
-    for name, others in graph.items():
+    for name, dependencies in graph.items():
         if not name.startswith(prefix):
             continue
-        part = name.removeprefix(prefix).split(".")[0]
-        found[part] |= {
-            other.removeprefix(prefix).split(".")[0] for other in others if other.startswith(prefix)
-        } - {part}
-    return {part: others & set(found) for part, others in found.items()}
+        child = name.removeprefix(prefix).split(".")[0]
+        subgraph[child] |= {
+            other.removeprefix(prefix).split(".")[0] for other in dependencies if other.startswith(prefix)
+        } - {child}
+    return {child: dependencies & set(subgraph) for child, dependencies in subgraph.items()}
 
 
 def floors(graph: Graph) -> list[list[str]]:
-    """Gives nodes in floors, the top one first: each imports lower floors only."""
+    """Group nodes into layers, highest first, so that each imports only lower layers."""
     for names in circles(graph):
         raise SystemExit(f"these folders import each other: {', '.join(names)}")
     height: dict[str, int] = {}
 
-    def of(node: str) -> int:
+    def compute_height(node: str) -> int:
         if node not in height:
-            height[node] = 1 + max((of(other) for other in graph.get(node, ())), default=0)
+            height[node] = 1 + max((compute_height(other) for other in graph.get(node, ())), default=0)
         return height[node]
 
     for node in graph:
-        of(node)
+        compute_height(node)
     return [
         sorted(node for node in graph if height[node] == level)
         for level in range(max(height.values()), 0, -1)
@@ -129,41 +129,46 @@ def floors(graph: Graph) -> list[list[str]]:
 
 
 def house(graph: Graph) -> list[list[tuple[str, list[list[str]]]]]:
-    """Gives the rooms in floors, each with its own parts in floors."""
-    whole = inside(PACKAGE, graph)
-    folders = {room for room in whole if (SOURCE / PACKAGE / room).is_dir()}
-    rooms = {room: others & folders for room, others in whole.items() if room in folders}
-    return [[(room, floors(inside(f"{PACKAGE}.{room}", graph))) for room in floor] for floor in floors(rooms)]
+    """Return the top-level packages in layers, each with the layers of its children."""
+    top_level = inside(PACKAGE, graph)
+    folders = {package for package in top_level if (SOURCE / PACKAGE / package).is_dir()}
+    packages = {
+        package: dependencies & folders for package, dependencies in top_level.items() if package in folders
+    }
+    return [
+        [(package, floors(inside(f"{PACKAGE}.{package}", graph))) for package in layer]
+        for layer in floors(packages)
+    ]
 
 
 def as_text(graph: Graph) -> str:
-    """Gives the house as text: a room, and under it its parts, floor by floor; imports go down only."""
+    """List each package followed by its layers, highest first."""
     lines = ["Generated by scripts/rooms.py. Within a package, each line imports only the lines below it."]
-    for floor in house(graph):
-        for room, parts in floor:
-            lines += ["", f"{room}/", *(f"    {'  '.join(names)}" for names in parts)]
+    for layer in house(graph):
+        for package, parts in layer:
+            lines += ["", f"{package}/", *(f"    {'  '.join(names)}" for names in parts)]
     return "\n".join(lines) + "\n"
 
 
 def draw(graph: Graph, path: Path) -> None:
-    """Draws the house: rooms in rows that import lower rows only, their floors importing to the right only."""
+    """Draw one row per package. Imports point down between rows and to the right within a row."""
     from matplotlib.figure import Figure
 
-    rows = [room for floor in house(graph) for room in floor]
+    rows = [package for layer in house(graph) for package in layer]
     width = 15.0
     height = 0.62
     left = 1.75
-    letter = 0.083
-    tall = [max(len(_stacked(names)) for names in parts) for _, parts in rows]
-    figure = Figure(figsize=(width, sum(0.25 + 0.19 * lines for lines in tall) + height))
+    char_width = 0.083
+    line_counts = [max(len(_stacked(names)) for names in parts) for _, parts in rows]
+    figure = Figure(figsize=(width, sum(0.25 + 0.19 * lines for lines in line_counts) + height))
     axes = figure.add_axes((0, 0, 1, 1))
     top = figure.get_figheight() - 0.1
     axes.set_xlim(0, width)
     axes.set_ylim(0, figure.get_figheight())
     axes.axis("off")
-    for (room, parts), lines in zip(rows, tall, strict=True):
+    for (package, parts), lines in zip(rows, line_counts, strict=True):
         middle = top - 0.19 * lines / 2 - 0.05
-        axes.text(0.15, middle, f"{room}/", fontsize=12, fontweight="bold", va="center")
+        axes.text(0.15, middle, f"{package}/", fontsize=12, fontweight="bold", va="center")
         at = left
         for number, names in enumerate(parts):
             text = _stacked(names)
@@ -185,14 +190,14 @@ def draw(graph: Graph, path: Path) -> None:
                     "lw": 0.7,
                 },
             )
-            at += max(map(len, text)) * letter + 0.5
+            at += max(map(len, text)) * char_width + 0.5
         top -= 0.25 + 0.19 * lines
     path.parent.mkdir(parents=True, exist_ok=True)
     figure.savefig(path, dpi=100, metadata={"Software": None})
 
 
 def _stacked(names: list[str]) -> list[str]:
-    """Gives the names of a floor as one line or several."""
+    """Wrap a layer's names into short lines."""
     lines = [""]
     for name in names:
         longer = f"{lines[-1]} · {name}" if lines[-1] else name
@@ -204,21 +209,21 @@ def _stacked(names: list[str]) -> list[str]:
 
 
 def main() -> int:
-    """Draws, or checks."""
+    """Regenerate or check the diagram."""
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--check", action="store_true", help="only say where a rule is broken")
-    wanted = parser.parse_args()
+    options = parser.parse_args()
     graph = imports()
-    wrong = [f"they import each other: {', '.join(names)}" for names in circles(graph)]
-    if wanted.check:
+    problems = [f"they import each other: {', '.join(names)}" for names in circles(graph)]
+    if options.check:
         if not TEXT.exists() or TEXT.read_text(encoding="utf-8") != as_text(graph):
-            wrong.append(f"{TEXT.relative_to(ROOT)} is not what the imports say: run scripts/rooms.py")
-    elif not wrong:
+            problems.append(f"{TEXT.relative_to(ROOT)} is not what the imports say: run scripts/rooms.py")
+    elif not problems:
         TEXT.write_text(as_text(graph), encoding="utf-8")
         draw(graph, PICTURE)
-    for text in wrong:
+    for text in problems:
         print(text, file=sys.stderr)
-    return 1 if wrong else 0
+    return 1 if problems else 0
 
 
 if __name__ == "__main__":

@@ -1,11 +1,10 @@
-"""Puts the software bill of materials into the wheel: CycloneDX 1.6, made from ``locks/`` and ``pyproject.toml``.
+"""Hatch build hook that adds a CycloneDX 1.6 software bill of materials (SBOM) to the wheel.
 
-    python scripts/sbom.py        # prints it
+    python scripts/sbom.py        # print it
 
-It lists every package that meshlab or one of its extras runs with, as locked; what only developing takes is not
-in it. ``scope`` is "required" for the base and "optional" for what extras add; the property ``meshlab:extra`` says
-which. The wheel holds it as ``*.dist-info/sboms/meshlab.cdx.json`` (PEP 770). The build calls this file, so it
-takes no package but what builds.
+The SBOM lists the runtime dependencies in ``locks/`` and ``pyproject.toml``. ``scope`` is "required" for base
+dependencies and "optional" for extras, which ``meshlab:extra`` names. It is stored as
+``*.dist-info/sboms/meshlab.cdx.json`` (PEP 770). This file may import only build dependencies.
 """
 
 from __future__ import annotations
@@ -25,7 +24,6 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 ROOT = Path(__file__).resolve().parent.parent
 FILES = ("run", "counting")
 DEVELOPING = frozenset({"dev", "compare"})
-"""Extras that no user of meshlab runs with."""
 NAME = "meshlab.cdx.json"
 
 _PIN = re.compile(r"^(?P<name>[\w.-]+)==(?P<version>\S+)(?: ; (?P<marker>.*?))? \\$")
@@ -33,7 +31,7 @@ _NAMED = re.compile(r"^(?P<name>[\w.-]+)(?:\[(?P<extras>[^\]]*)\])?")
 
 
 class Pin(NamedTuple):
-    """One locked package: its version, where it is installed, its wheels' hashes, and what asks for it."""
+    """A lock file entry. `via` names the packages that depend on it."""
 
     name: str
     version: str
@@ -47,19 +45,17 @@ class Pin(NamedTuple):
 
 
 def normal(name: str) -> str:
-    """A distribution's name as indexes spell it."""
     return re.sub(r"[-_.]+", "-", name).lower()
 
 
 def pins(text: str) -> list[Pin]:
-    """The packages of a lock file, in its order."""
-    found = []
+    packages = []
     for block in re.split(r"(?m)^(?=[a-zA-Z])", text):
         head, *rest = block.splitlines() or [""]
         if match := _PIN.match(head):
             hashes = tuple(re.findall(r"--hash=sha256:([0-9a-f]{64})", block))
             via = re.findall(r"#\s+(?:via )?([\w.-]+)$", "\n".join(rest), re.M)
-            found.append(
+            packages.append(
                 Pin(
                     normal(match["name"]),
                     match["version"],
@@ -68,54 +64,56 @@ def pins(text: str) -> list[Pin]:
                     frozenset(normal(v) for v in via) - {"via"},
                 )
             )
-    return found
+    return packages
 
 
 def requirements(project: dict[str, Any], extra: str | None) -> set[str]:
-    """The packages that the base (``None``) or an extra asks for by name, those of the extras it includes too."""
-    asked = project["dependencies"] if extra is None else project["optional-dependencies"][extra]
-    found: set[str] = set()
-    for requirement in asked:
+    """Return the direct dependencies of the base (``None``) or of an extra and the extras it includes."""
+    direct = project["dependencies"] if extra is None else project["optional-dependencies"][extra]
+    names: set[str] = set()
+    for requirement in direct:
         match = _NAMED.match(requirement)
         if match is None:
             raise ValueError(f"pyproject.toml: {requirement!r} names no package")
         if match["name"] == project["name"]:
-            found.update(*(requirements(project, each) for each in (match["extras"] or "").split(",")))
+            names.update(
+                *(requirements(project, included) for included in (match["extras"] or "").split(","))
+            )
         else:
-            found.add(normal(match["name"]))
-    return found
+            names.add(normal(match["name"]))
+    return names
 
 
 def closure(roots: Iterable[str], locked: Iterable[Pin]) -> set[str]:
-    """The names of the locked packages that these bring, themselves included."""
+    """Return the locked packages among `roots` and their transitive dependencies."""
     locked = list(locked)
     reached = set()
-    waiting = list(roots)
-    while waiting:
-        name = waiting.pop()
+    pending = list(roots)
+    while pending:
+        name = pending.pop()
         if name not in reached:
             reached.add(name)
-            waiting += [pin.name for pin in locked if name in pin.via]
+            pending += [pin.name for pin in locked if name in pin.via]
     return reached & {pin.name for pin in locked}
 
 
 def bill(root: Path = ROOT) -> dict[str, Any]:
-    """Gives the whole bill as CycloneDX 1.6 spells it; the same sources give the same bytes."""
+    """Return the CycloneDX document. The output is reproducible."""
     project = tomllib.loads((root / "pyproject.toml").read_text())["project"]
     locked = {pin.purl: pin for file in FILES for pin in pins((root / f"locks/{file}.txt").read_text())}
     extras = sorted(set(project["optional-dependencies"]) - DEVELOPING)
     base = closure(requirements(project, None), locked.values())
-    brought = {extra: closure(requirements(project, extra), locked.values()) for extra in extras}
-    used = [pin for pin in locked.values() if pin.name in base.union(*brought.values())]
+    packages_by_extra = {extra: closure(requirements(project, extra), locked.values()) for extra in extras}
+    used = [pin for pin in locked.values() if pin.name in base.union(*packages_by_extra.values())]
     used.sort(key=lambda pin: pin.purl)
-    itself = f"pkg:pypi/{project['name']}@{project['version']}"
-    asked = requirements(project, None).union(*(requirements(project, extra) for extra in extras))
-    depends = [{"ref": itself, "dependsOn": [pin.purl for pin in used if pin.name in asked]}]
+    project_purl = f"pkg:pypi/{project['name']}@{project['version']}"
+    direct = requirements(project, None).union(*(requirements(project, extra) for extra in extras))
+    depends = [{"ref": project_purl, "dependsOn": [pin.purl for pin in used if pin.name in direct]}]
     depends += [
         {"ref": pin.purl, "dependsOn": [other.purl for other in used if pin.name in other.via]}
         for pin in used
     ]
-    found = {
+    sbom = {
         "$schema": "http://cyclonedx.org/schema/bom-1.6.schema.json",
         "bomFormat": "CycloneDX",
         "specVersion": "1.6",
@@ -123,27 +121,27 @@ def bill(root: Path = ROOT) -> dict[str, Any]:
         "metadata": {
             "component": {
                 "type": "library",
-                "bom-ref": itself,
+                "bom-ref": project_purl,
                 "name": project["name"],
                 "version": project["version"],
-                "purl": itself,
+                "purl": project_purl,
                 "licenses": [{"license": {"id": project["license"]}}],
             }
         },
-        "components": [component(pin, base, brought) for pin in used],
+        "components": [component(pin, base, packages_by_extra) for pin in used],
         "dependencies": depends,
     }
-    digest = uuid.uuid5(uuid.NAMESPACE_URL, json.dumps(found, sort_keys=True))
-    return {**found, "serialNumber": f"urn:uuid:{digest}"}
+    digest = uuid.uuid5(uuid.NAMESPACE_URL, json.dumps(sbom, sort_keys=True))
+    return {**sbom, "serialNumber": f"urn:uuid:{digest}"}
 
 
 def component(pin: Pin, base: set[str], brought: dict[str, set[str]]) -> dict[str, Any]:
-    """One package of the bill; the hashes are those of its wheels for every Python and system."""
+    """Return a package's SBOM entry, with its wheel hashes for all platforms."""
     extras = [] if pin.name in base else [extra for extra, names in brought.items() if pin.name in names]
     properties = [{"name": "meshlab:extra", "value": extra} for extra in extras]
     properties += [{"name": "meshlab:marker", "value": pin.marker}] if pin.marker else []
-    wheels = [{"alg": "SHA-256", "content": each} for each in pin.hashes]
-    found: dict[str, Any] = {
+    wheels = [{"alg": "SHA-256", "content": digest} for digest in pin.hashes]
+    entry: dict[str, Any] = {
         "type": "library",
         "bom-ref": pin.purl,
         "name": pin.name,
@@ -152,11 +150,11 @@ def component(pin: Pin, base: set[str], brought: dict[str, set[str]]) -> dict[st
         "purl": pin.purl,
         "externalReferences": [{"type": "distribution", "url": pin.purl, "hashes": wheels}],
     }
-    return {**found, "properties": properties} if properties else found
+    return {**entry, "properties": properties} if properties else entry
 
 
 class Bill(BuildHookInterface):
-    """Writes the bill where the wheel's build takes it from."""
+    """Writes the SBOM to a temporary folder and registers it with the wheel build."""
 
     PLUGIN_NAME = "custom"
 

@@ -1,10 +1,10 @@
-"""The validation's record: docs/validation.md, written from the result files; and their simulated side made anew.
+"""Generate docs/validation.md from the result files, or rerun their simulations.
 
-    python scripts/validation.py write            # docs/validation.md from data/validation/*.json
-    python scripts/validation.py check            # is the page what the files say? exit code 1 if not
-    python scripts/validation.py simulate [NAME]  # the simulated side of the files computed again with today's model
+    python scripts/validation.py write            # write docs/validation.md from data/validation/*.json
+    python scripts/validation.py check            # exit with 1 if the page is outdated
+    python scripts/validation.py simulate [NAME]  # recompute the simulated results with the current model
 
-A result file comes from `meshlab validate ... --output data/validation`.
+Result files come from `meshlab validate ... --output data/validation`.
 """
 
 from __future__ import annotations
@@ -28,26 +28,32 @@ Document = dict[str, Any]
 
 
 def page() -> str:
-    """Gives the whole page."""
-    found = compared(DATA)
+    """Return the page as Markdown."""
+    results = compared(DATA)
     before, _, after = PROSE.read_text().partition("<!-- tables -->\n")
-    parts = [before.rstrip(), "", "## Targets", "", *_targets(found), ""]
-    for title, chosen in _chapters(found):
-        parts += [f"## {title}", "", *_table(chosen), ""]
-    parts += ["## Machine and versions", "", *_machines(found.values()), "", after.strip(), ""]
+    parts = [before.rstrip(), "", "## Targets", "", *_targets(results), ""]
+    for title, selected in _chapters(results):
+        parts += [f"## {title}", "", *_table(selected), ""]
+    parts += ["## Machine and versions", "", *_machines(results.values()), "", after.strip(), ""]
     return "\n".join(parts)
 
 
 def _chapters(found: dict[str, Document]) -> Iterable[tuple[str, list[Document]]]:
-    def those(test: Callable[[Document], bool]) -> list[Document]:
-        return [d for d in found.values() if test(d["setting"])]
+    def select(test: Callable[[Document], bool]) -> list[Document]:
+        return [document for document in found.values() if test(document["setting"])]
 
-    yield "etcd leader election", those(lambda s: s["system"] == "etcd" and s["measure"] == "leadership")
-    yield "etcd client outage", those(lambda s: s["system"] == "etcd" and s["measure"] == "outage")
-    yield "etcd commit latency", those(lambda s: s["measure"] == "commit")
-    yield "Vault (OpenBao)", those(lambda s: s["system"] == "vault")
-    yield "Kubernetes API client outage", those(lambda s: s["system"] == "api")
-    yield "WireGuard peers (KubeSpan)", those(lambda s: s["system"] == "mesh")
+    yield (
+        "etcd leader election",
+        select(lambda setting: setting["system"] == "etcd" and setting["measure"] == "leadership"),
+    )
+    yield (
+        "etcd client outage",
+        select(lambda setting: setting["system"] == "etcd" and setting["measure"] == "outage"),
+    )
+    yield "etcd commit latency", select(lambda setting: setting["measure"] == "commit")
+    yield "Vault (OpenBao)", select(lambda setting: setting["system"] == "vault")
+    yield "Kubernetes API client outage", select(lambda setting: setting["system"] == "api")
+    yield "WireGuard peers (KubeSpan)", select(lambda setting: setting["system"] == "mesh")
 
 
 def _table(chosen: list[Document]) -> list[str]:
@@ -73,27 +79,27 @@ def _table(chosen: list[Document]) -> list[str]:
 
 
 def _order(document: Document) -> tuple[Any, ...]:
-    s = document["setting"]
+    setting = document["setting"]
     return (
-        s["fault"],
-        s["members"],
-        -s["election"],
-        s["link_delay"],
-        s["clients"],
-        s["client_timeout"],
-        s.get("cut", 0.0),
-        s.get("server", ""),
-        s["seed"],
+        setting["fault"],
+        setting["members"],
+        -setting["election"],
+        setting["link_delay"],
+        setting["clients"],
+        setting["client_timeout"],
+        setting.get("cut", 0.0),
+        setting.get("server", ""),
+        setting["seed"],
     )
 
 
 def _row(cell: str, title: str, c: Document, load: list[float]) -> str:
     real = " / ".join(f"{q['value']:.4g} [{q['low']:.4g}, {q['high']:.4g}]" for q in c["real"])
-    ours = " / ".join(f"{q['value']:.4g}" for q in c["simulated"])
+    simulated = " / ".join(f"{q['value']:.4g}" for q in c["simulated"])
     errors = " / ".join(f"{v:+.1f}" for v in c["error_percent"].values())
-    about = f"{min(load):.0f}-{max(load):.0f}"
+    load_range = f"{min(load):.0f}-{max(load):.0f}"
     test = f"{c['ks']:.3f} | {c['p_value']:.2g}"
-    return f"| {cell} | {title} | {c['real_n']} | {real} | {ours} | {errors} | {test} | {about} |"
+    return f"| {cell} | {title} | {c['real_n']} | {real} | {simulated} | {errors} | {test} | {load_range} |"
 
 
 def _share_row(cell: str, title: str, c: Document) -> str:
@@ -109,22 +115,28 @@ def _targets(found: dict[str, Document]) -> list[str]:
 
 
 def _machines(found: Iterable[Document]) -> list[str]:
-    seen = []
+    lines = []
     for document in found:
-        m = document["machine"]
+        machine = document["machine"]
         programs = document["versions"]
-        software = {"Python": m["python"], "numpy": m["numpy"], "grpcio": m["grpcio"], **programs}
+        software = {
+            "Python": machine["python"],
+            "numpy": machine["numpy"],
+            "grpcio": machine["grpcio"],
+            **programs,
+        }
         listed = ", ".join(f"{name} {number}" for name, number in software.items())
         line = (
-            f"- {m['processor']}, {m['cpus']} CPUs, {m['system'].split('-')[0]}; {listed}; {document['when']}"
+            f"- {machine['processor']}, {machine['cpus']} CPUs, {machine['system'].split('-')[0]}; "
+            f"{listed}; {document['when']}"
         )
-        if line not in seen:
-            seen.append(line)
-    return sorted(seen)
+        if line not in lines:
+            lines.append(line)
+    return sorted(lines)
 
 
 def simulate(names: list[str]) -> None:
-    """Computes the simulated side of result files again, in place."""
+    """Recompute the simulated results in place."""
     from meshlab.validation.cell import with_simulation
 
     for name, document in documents(DATA).items():
@@ -137,10 +149,10 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0] if __doc__ else "")
     parser.add_argument("do", choices=["write", "check", "simulate"])
     parser.add_argument("names", nargs="*")
-    told = parser.parse_args()
-    if told.do == "simulate":
-        simulate(told.names)
-    elif told.do == "write":
+    options = parser.parse_args()
+    if options.do == "simulate":
+        simulate(options.names)
+    elif options.do == "write":
         PAGE.write_text(page())
     elif not PAGE.exists() or PAGE.read_text() != page():
         print("docs/validation.md is outdated: python scripts/validation.py write")

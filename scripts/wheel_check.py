@@ -49,14 +49,14 @@ TRIED: dict[str, list[list[str]]] = {
         [PYTHON, "-c", "from meshlab.availability.exact import counting; assert counting.installed()"],
     ],
 }
-"""What each extra is tried with."""
+"""The commands that exercise each extra."""
 SUGGESTED = "from meshlab.model.extras import install_command; import os; assert not os.system(install_command('dask'))"
 CHECKS = {
     **TRIED,
     "lab": [*TRIED["lab"], INIT, ["jupyter", "execute", f"notebooks/{NOTEBOOKS[0]}"]],
     "git": [*TRIED["base"], [PYTHON, "-c", SUGGESTED], *TRIED["dask"]],
 }
-"""`TRIED`, which the test suite also runs, plus the steps that are too slow for it or need the index."""
+"""`SMOKE_COMMANDS`, which the test suite also runs, plus steps that are too slow for it or need the index."""
 
 
 def tried(extra: str, wheel: Path, scratch: Path) -> bool:
@@ -68,7 +68,7 @@ def tried(extra: str, wheel: Path, scratch: Path) -> bool:
     url = ROOT.as_uri().replace(
         "file://", "git+file://localhost", 1
     )  # pip 23 rejects a git URL without a host
-    asked = {"base": str(wheel), "git": f"meshlab @ {url}"}.get(extra, f"{wheel}[{extra}]")
+    requirement = {"base": str(wheel), "git": f"meshlab @ {url}"}.get(extra, f"{wheel}[{extra}]")
     install = [
         PYTHON,
         "-m",
@@ -77,25 +77,25 @@ def tried(extra: str, wheel: Path, scratch: Path) -> bool:
         "--quiet",
         "--no-compile",
         "--disable-pip-version-check",
-        asked,
+        requirement,
     ]
-    for words in [install, [PYTHON, "-m", "pip", "check"], *CHECKS[extra]]:
+    for argv in [install, [PYTHON, "-m", "pip", "check"], *CHECKS[extra]]:
         environment = {key: value for key, value in os.environ.items() if key != "PYTHONPATH"}
         environment["MESHLAB_STATE"] = str(scratch / "state")
         environment["PATH"] = os.pathsep.join([str(home / "bin"), *os.get_exec_path()])
-        command = [str(home / "bin" / words[0]), *words[1:]]
-        done = subprocess.run(
+        command = [str(home / "bin" / argv[0]), *argv[1:]]
+        result = subprocess.run(
             command, cwd=folder, env=environment, capture_output=True, text=True, check=False
         )
-        if done.returncode != 0:
-            print(f"{extra}: {' '.join(words)} ended with {done.returncode}\n{done.stdout}{done.stderr}")
+        if result.returncode != 0:
+            print(f"{extra}: {' '.join(argv)} ended with {result.returncode}\n{result.stdout}{result.stderr}")
             return False
     print(f"{extra}: installed and tried", flush=True)
     return True
 
 
 def main() -> int:
-    """Build, and try each."""
+    """Build the wheel and run the selected checks."""
     chosen = sys.argv[1:] or list(CHECKS)
     if unknown := [name for name in chosen if name not in CHECKS]:
         sys.exit(f"unknown check {unknown[0]!r}; choose from {', '.join(CHECKS)}")

@@ -1,6 +1,6 @@
-"""What holds for all tests: the order of their files, and no deadline for an example on a busy machine.
+"""Suite-wide environment, Hypothesis profile, fixtures and test order.
 
-What takes minutes runs first, so that files side by side end together.
+The slowest files run first, so that parallel workers finish together.
 """
 
 from __future__ import annotations
@@ -26,21 +26,21 @@ if TYPE_CHECKING:
     from fakes.awslab import Loop
     from meshlab.emulate.aws.moto.backend import MotoBackend
 
-# What is imported is compiled once and kept, not by each of the thousand processes that tests start.
+# Cache bytecode, because the tests start about a thousand Python processes.
 sys.dont_write_bytecode = False
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 look_seldom()
 # Before any test imports gRPC: its fork handlers crash or hang the child processes of in-process emulators.
 os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
-# Tests run side by side already; threads of linear algebra would only spin beside them.
+# Tests already run in parallel, so BLAS threads would only compete for CPU.
 os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
-# pytest-xdist sets it for its workers; what is piped goes to a file, not to a terminal of some width.
+# pytest-xdist sets COLUMNS in its workers, but piped output must not wrap to a terminal width.
 os.environ.pop("COLUMNS", None)
 # Before any test module is imported: some libraries read the home directory at import.
 ISOLATION = Isolation(Path(__file__).parent.parent)
-# The reference runs the newest Talos that is known, and an upgrade needs a later one.
+# The reference cluster runs the newest known Talos, and upgrade tests need a later version.
 os.environ["MESHLAB_PUBLISHED"] = "ghcr.io/siderolabs/installer:v1.13.10"
-# Databases of chains grow: what is computed of them is that of one day (1 December 2026), whenever the tests run.
+# Blockchain database sizes depend on the date, so pin it to 1 December 2026.
 os.environ["SOURCE_DATE_EPOCH"] = "1796083200"
 # Explaining a failure traces every line of every example, which makes parsing a spec twenty times slower.
 settings.register_profile(
@@ -67,7 +67,7 @@ LONGEST_FIRST = (
     "emulate/test_etcd.py",
     "incident/rank/test_joined.py",
     "project/test_scripts.py",
-    # Not beside the first cluster: a cluster uses CPU while it waits, so two that slow each other down cost more.
+    # Scheduled after the first cluster test: idle clusters use CPU, so overlapping them is slower.
     "provision/e2e/test_through_omni.py",
 )
 
@@ -84,20 +84,20 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Puts the longest files first; all others stay in their order."""
-    place = {name: number for number, name in enumerate(LONGEST_FIRST)}
-    items.sort(key=lambda item: place.get(item.path.relative_to(ROOT).as_posix(), len(place)))
+    """Move the slowest files first, preserving the order of the rest."""
+    priority = {name: number for number, name in enumerate(LONGEST_FIRST)}
+    items.sort(key=lambda item: priority.get(item.path.relative_to(ROOT).as_posix(), len(priority)))
 
 
 def pytest_collection_finish() -> None:
-    """Leaves what is there by now, modules and tests, out of every later look for garbage: it takes long, and stays."""
+    """Exclude the long-lived modules and test items from garbage collection, which is slow to scan them."""
     gc.collect()
     gc.freeze()
 
 
 @pytest.fixture(autouse=True)
 def ctrl_c_interrupts() -> None:
-    """Gives SIGINT back to Python: a start in the background, or a library in an earlier test, may have taken it."""
+    """Restore Python's SIGINT handler, which a background start or an earlier test may have replaced."""
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
@@ -112,7 +112,7 @@ def loop() -> Iterator[Loop]:
 
 @pytest.fixture(scope="session")
 def moto(loop: Loop) -> Iterator[MotoBackend]:
-    """One moto for all tests: it takes seconds to start, and a fixture that files import is another one in each."""
+    """A shared moto server. It takes seconds to start, and an imported fixture would start once per file."""
     from meshlab.emulate.aws.moto.backend import MotoBackend
 
     backend = MotoBackend()
@@ -146,7 +146,7 @@ def shared_simulations(simulations: list[tuple[object, dict]]) -> Iterator[None]
 
 @pytest.hookimpl(trylast=True)
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Says what the skipped tests lack, in one line before pytest's own last one."""
+    """Summarize the missing dependencies of skipped tests, just above pytest's final line."""
     reports = terminalreporter.stats.get("skipped", [])
-    told = [report.longrepr[2] for report in reports if isinstance(report.longrepr, tuple)]
-    terminalreporter.write_line(counted(told))
+    reasons = [report.longrepr[2] for report in reports if isinstance(report.longrepr, tuple)]
+    terminalreporter.write_line(counted(reasons))

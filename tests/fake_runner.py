@@ -1,4 +1,4 @@
-"""The real runner with the operations of the fake world, and a kill where the test asks for one."""
+"""Entry point that starts the real runner with fake operations and test-controlled crash points."""
 
 from __future__ import annotations
 

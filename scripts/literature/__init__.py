@@ -1,1 +1,4 @@
-"""Numbers that others published of raft, and the simulator on the same."""
+"""Simulations of published results: Raft `elections`, partial `partitions` and production `incidents`.
+
+Start with scripts/published.py and scripts/incidents.py, which tabulate them.
+"""

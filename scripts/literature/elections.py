@@ -1,8 +1,7 @@
-"""The election study of the raft dissertation (Ongaro, Consensus: Bridging Theory and Practice, 2014, chapter 9).
+"""The election study of the Raft dissertation (Ongaro, Consensus: Bridging Theory and Practice, 2014, chapter 9).
 
-Its members count from the last heartbeat of a leader that then dies, wait a time drawn from a range, and ask for real
-votes at once: no PreVote. What is simulated here is this, on the members that etcd's groups run on: the rules are those
-of `simulate.raft`, the time-outs, links and disks those of the study.
+After the leader's last heartbeat, each member waits a random timeout and requests votes without PreVote. This
+module runs the etcd model of `simulate.raft` with the study's timeouts, link delays and disk latencies.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ if TYPE_CHECKING:
     import numpy as np
 
 TICK_S = 1e-4
-"""Short enough for time-outs that are drawn from a range and not counted in heartbeats."""
+"""Short enough to approximate the study's continuous timeouts."""
 OLD = "m0"
 DIES_S = 1.0
 LONG_S = 600.0
@@ -29,10 +28,10 @@ LONG_S = 600.0
 
 @dataclass(frozen=True)
 class Study:
-    """A group whose leader dies, with `failed` others dead already; times in seconds.
+    """A Raft group whose leader dies while `failed` other members are already down.
 
-    `timeouts` is the range that election time-outs are drawn from, `latency` that of one message one way, `write` that
-    of a vote to disk. The old leader's last heartbeat reaches all at once: there their timers begin.
+    `timeouts` (election), `latency` (one way) and `write` (persisting a vote) are ranges in seconds. The last
+    heartbeat reaches all members simultaneously and starts their timers.
     """
 
     timeouts: tuple[float, float]
@@ -44,18 +43,18 @@ class Study:
 
 @dataclass(frozen=True)
 class Elected:
-    """Seconds from the last heartbeat to a new leader, and in how many terms it took."""
+    """The time and number of terms from the last heartbeat to a new leader."""
 
     after: float
     terms: int
 
 
 class _Over(Exception):
-    """There is a new leader: what comes after is not asked."""
+    """Raised to stop the simulation."""
 
 
 class _Members(TimedGroup):
-    """Members whose time-outs come from a range of their own; they stop at the first new leader."""
+    """A group that uses the study's timeout range and stops at the first new leader."""
 
     def __init__(self, study: Study, world: World, rng: np.random.Generator) -> None:
         low, high = study.timeouts
@@ -71,7 +70,7 @@ class _Members(TimedGroup):
 
 
 def elections(study: Study, count: int, seed: int = 1) -> list[Elected]:
-    """Gives what became of the group in `count` deaths of its leader."""
+    """Simulate `count` independent leader failures."""
     import numpy as np
 
     return [_election(study, np.random.default_rng([seed, replicate])) for replicate in range(count)]
@@ -84,7 +83,7 @@ def _election(study: Study, rng: np.random.Generator) -> Elected:
     for name in names[1 : study.failed + 1]:
         running[name].set(0.0, False, "dead")
 
-    def between(low: float, high: float) -> float:
+    def draw_uniform(low: float, high: float) -> float:
         return low + (high - low) * float(rng.random())
 
     group = _Members(
@@ -94,8 +93,8 @@ def _election(study: Study, rng: np.random.Generator) -> Elected:
             running=running,
             frozen={name: Track(False) for name in names},
             flows={(a, b): Track(True) for a in names for b in names if a != b},
-            delay=lambda a, b, time: 0.0 if a == OLD else between(*study.latency),
-            fsync=lambda member: between(*study.write),
+            delay=lambda a, b, time: 0.0 if a == OLD else draw_uniform(*study.latency),
+            fsync=lambda member: draw_uniform(*study.write),
         ),
         rng,
     )

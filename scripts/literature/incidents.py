@@ -1,4 +1,4 @@
-"""Incidents that others published: the scenario of each, what happened, and what the model says of the same."""
+"""Load published incidents and simulate the duration of their reported effects."""
 
 from __future__ import annotations
 
@@ -24,17 +24,18 @@ Counts = Literal["away", "not well"]
 
 @dataclass(frozen=True)
 class Lasted:
-    """How long something was so: at least and at most, in seconds; None where the source does not say.
+    """An effect of an incident and its reported duration.
 
     Parameters
     ----------
     part, counts
-        What of the reference cluster stands for it, and which seconds of that: those in which it did not serve, or in
-        which it was not up.
+        The matching reference component, and which time to count: not serving ("away") or not up ("not well").
+    least, most
+        Bounds in seconds, or None if not reported.
     known
-        To which precision the source knows it.
+        The precision of the report.
     because
-        Why the model says otherwise; empty where it does not.
+        Why the model disagrees, if it does.
     """
 
     what: str
@@ -46,13 +47,13 @@ class Lasted:
     because: str = ""
 
     def seconds(self, timeline: Timeline) -> float:
-        """Gives how long it is so in a history."""
+        """Return the effect's duration in a simulated timeline."""
         if self.counts == "away":
             return timeline.downtime(self.part)
-        return sum(one.length for one in timeline.of(self.part) if one.state is not State.UP)
+        return sum(interval.length for interval in timeline.of(self.part) if interval.state is not State.UP)
 
     def agrees(self, low: float, high: float) -> bool | None:
-        """Says whether a prediction, from `low` to `high`, meets what is known; None where nothing is."""
+        """Return whether a predicted range overlaps the reported range, or None if none was reported."""
         if self.least is None and self.most is None:
             return None
         return high >= (self.least or 0.0) and low <= (inf if self.most is None else self.most)
@@ -60,7 +61,7 @@ class Lasted:
 
 @dataclass(frozen=True)
 class Published:
-    """An incident that somebody published; its scenario has the same name."""
+    """An incident report. Its scenario file has the same name."""
 
     name: str
     who: str
@@ -71,18 +72,18 @@ class Published:
 
 
 def published() -> tuple[Published, ...]:
-    """Gives all incidents, by name."""
+    """Return all incidents, sorted by name."""
     file = data_file("published") / HISTORY
-    known = parse_yaml(read_text(file), str(file))
-    return tuple(_published(name, known[name]) for name in sorted(known))
+    entries = parse_yaml(read_text(file), str(file))
+    return tuple(_published(name, entries[name]) for name in sorted(entries))
 
 
 def predicted(incident: Published, topology: Topology, seed: int = 0) -> tuple[tuple[float, float], ...]:
-    """Gives the least and the most seconds that the model has for each of `held`, over its replicates."""
+    """Return each effect's minimum and maximum simulated duration in seconds."""
     scenario = load_scenario(data_file("published") / f"{incident.name}.yaml", topology)
     histories = simulate(topology, scenario, replicates=REPLICATES, seed=seed).timelines
-    found = ([one.seconds(history) for history in histories] for one in incident.held)
-    return tuple((min(seconds), max(seconds)) for seconds in found)
+    durations = ([effect.seconds(history) for history in histories] for effect in incident.held)
+    return tuple((min(seconds), max(seconds)) for seconds in durations)
 
 
 def _published(name: str, told: dict[str, Any]) -> Published:
@@ -97,17 +98,17 @@ def _published(name: str, told: dict[str, Any]) -> Published:
 
 
 def _held(items: list[dict[str, Any]]) -> Iterator[Lasted]:
-    for one in items:
-        lasted = one["lasted"]
+    for item in items:
+        lasted = item["lasted"]
         least, most = lasted if isinstance(lasted, list) else (lasted, lasted)
         yield Lasted(
-            one["what"],
-            one["part"],
-            one["counts"],
+            item["what"],
+            item["part"],
+            item["counts"],
             _known(least),
             _known(most),
-            one.get("known", ""),
-            one.get("because", ""),
+            item.get("known", ""),
+            item.get("because", ""),
         )
 
 

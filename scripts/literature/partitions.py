@@ -1,7 +1,8 @@
-"""Partial partitions: some members still reach each other, none reaches all, and one could lead.
+"""Raft liveness under partial partitions in which some member can still reach a quorum.
 
-The first two are of Howard and Abraham, "Raft does not guarantee liveness in the face of network faults" (2020), the
-others of Harrison and Ng, "How OmniPaxos handles partial connectivity" (2023). Both say which of raft's additions help.
+The first two cases are from Howard and Abraham, "Raft does not guarantee liveness in the face of network
+faults" (2020), the rest from Harrison and Ng, "How OmniPaxos handles partial connectivity" (2023). Both state
+which Raft extensions help.
 """
 
 from __future__ import annotations
@@ -22,14 +23,14 @@ TICK_S = 0.1
 CUT_S = 10.0
 LONG_S = 310.0
 LAG_S = 0.05
-"""How long before the rest a member loses its leader that is to lack the last entry."""
+"""How much earlier the lagging member loses its leader, so that it misses the last entry."""
 
 Outcome = Literal["stable", "no leader", "leaders come and go"]
 
 
 @dataclass(frozen=True)
 class Partition:
-    """Members by letters, who led them, and the links that are left; `behind` lacks the last entry."""
+    """Single-character members, their initial leader and the surviving links. `behind` lacks the last entry."""
 
     members: str
     leader: str
@@ -50,14 +51,13 @@ RULES = {
     "with PreVote": Settings(prevote=True, refuses_while_led=True),
     "with PreVote and CheckQuorum": Settings(prevote=True, check_quorum=True),
 }
-"""The thesis' PreVote (9.6) has who hears a leader refuse all others; etcd's does so only with CheckQuorum."""
+"""With the thesis's PreVote (9.6), members with a live leader reject candidates. etcd needs CheckQuorum for that."""
 
 
 def outcome(partition: Partition, settings: Settings, seed: int = 1) -> Outcome:
-    """Gives what has become of a group five minutes after its links were cut.
+    """Simulate five minutes of a partition and classify the last four.
 
-    It is stable where one leader has served for the last four of them, and has no leader where nobody who could serve
-    led in that time.
+    The result is "stable" if one leader served throughout, and "no leader" if no leader could reach a quorum.
     """
     import numpy as np
 
@@ -70,7 +70,6 @@ def outcome(partition: Partition, settings: Settings, seed: int = 1) -> Outcome:
 
 
 def _serves(partition: Partition, leader: str) -> bool:
-    """Whether a member reaches a quorum."""
     return 2 * (1 + sum(leader in link for link in partition.links)) > len(partition.members)
 
 

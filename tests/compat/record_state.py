@@ -31,7 +31,7 @@ def contents(folder: Path) -> dict[str, Any]:
     store = _provision("cluster", "Strongbox")(workspace / "strongbox.bin", workspace / "strongbox.key")
     with _provision("cluster", "Journal")(workspace / "journal.sqlite", read_only=True) as journal:
         runs = {run.run: str(run.outcome) for run in journal.runs()}
-        records = [(one.step, str(one.kind), one.text, one.data) for one in journal.records()]
+        records = [(row.step, str(row.kind), row.text, row.data) for row in journal.records()]
     target = Target.embedded(folder)
     incident = Incident.load(folder / "incident")
     return {
@@ -43,7 +43,7 @@ def contents(folder: Path) -> dict[str, Any]:
             "machines": len(incident.topology.machines),
             "events": len(incident.timeline.events),
             "rows": len(incident.rows),
-            "digest": _digest([(one.component, one.text) for one in incident.rows]),
+            "digest": _digest([(row.component, row.text) for row in incident.rows]),
         },
     }
 

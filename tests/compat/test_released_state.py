@@ -1,4 +1,4 @@
-"""State written by each release opens whole, tampering is detected, and newer formats are refused."""
+"""Tests that each release's state still loads, tampering is detected, and newer formats are refused."""
 
 from __future__ import annotations
 
@@ -140,9 +140,9 @@ def test_paused_run_keeps_its_plan_and_stop_points(state: Path, plan_file: Path)
     name = plan_file.parent.name
     assert open_runs(target, "hybrid") == [name]
     run = attach(target, "hybrid", name)
-    standing = run.standing()
-    assert standing.stops == Stops("aws/vpc", before_irreversible=True, requested=("aws/vpc",))
-    assert not standing.stops.allowed(run.plan, standing.settled)
+    status = run.standing()
+    assert status.stops == Stops("aws/vpc", before_irreversible=True, requested=("aws/vpc",))
+    assert not status.stops.allowed(run.plan, status.settled)
     assert run.next_step.id == "aws/vpc-dns"
     assert plan_bringup(load(state / "reference.yaml"), target, looked=False).run == name
 

@@ -1,6 +1,7 @@
-"""One hybrid cluster, as the tools of its people know it: three masters in eu-central-1, two workers in a hall.
+"""The sample cluster "amber" in the formats of Omni, Talos, talhelper, Terraform and kubectl.
 
-Everything is of our own making, after the documented forms; `CANARY` stands where real files have keys and tokens.
+It has three control-plane nodes in eu-central-1 and two on-premises workers. The data is synthetic and follows
+the documented formats. `CANARY` replaces keys and tokens, so that tests can detect leaks.
 """
 
 from __future__ import annotations
@@ -168,7 +169,7 @@ def resource(kind: str, name: str, values: dict[str, Any], index: int | None = N
 
 
 def state() -> list[dict[str, Any]]:
-    """The resources of the masters: a VPC, a subnet in each zone, an NLB before the API."""
+    """Return the control plane's AWS resources, including a VPC, a subnet per zone and the API's NLB."""
     rules = [
         {
             "protocol": "udp",
@@ -185,7 +186,7 @@ def state() -> list[dict[str, Any]]:
             "self": True,
         },
     ]
-    found = [
+    resources = [
         resource("aws_vpc", "main", {"id": "vpc-1", "cidr_block": "10.30.0.0/16"}),
         resource("aws_security_group", "masters", {"id": "sg-1", "name": "masters", "ingress": rules}),
         resource("aws_lb", "api", {"arn": "lb-1", "name": "api", "load_balancer_type": "network"}),
@@ -225,13 +226,13 @@ def state() -> list[dict[str, Any]]:
                 {"device_name": "/dev/xvda", "volume_size": 100, "volume_type": "gp3", "iops": 3000}
             ],
         }
-        tie = {"target_group_arn": "tg-1", "target_id": f"i-{i}", "port": 6443}
-        found += [
+        attachment = {"target_group_arn": "tg-1", "target_id": f"i-{i}", "port": 6443}
+        resources += [
             resource("aws_subnet", "private", net, i),
             resource("aws_instance", "node", master, i),
-            resource("aws_lb_target_group_attachment", "api", tie, i),
+            resource("aws_lb_target_group_attachment", "api", attachment, i),
         ]
-    return found
+    return resources
 
 
 def shown(resources: list[dict[str, Any]]) -> str:
@@ -250,8 +251,10 @@ def node(
         "addresses": [{"type": "InternalIP", "address": address}, {"type": "Hostname", "address": name}],
         "nodeInfo": {"kubeletVersion": "v1.36.1", "osImage": "Talos (v1.13.2)", "systemUUID": uuid},
     }
-    first = "node-role.kubernetes.io/control-plane" in labels
-    taints = [{"key": "node-role.kubernetes.io/control-plane", "effect": "NoSchedule"}] if first else []
+    is_control_plane = "node-role.kubernetes.io/control-plane" in labels
+    taints = (
+        [{"key": "node-role.kubernetes.io/control-plane", "effect": "NoSchedule"}] if is_control_plane else []
+    )
     spec = {"providerID": provider, "taints": taints}
     return {"kind": "Node", "metadata": {"name": name, "labels": labels}, "spec": spec, "status": status}
 
@@ -294,14 +297,14 @@ def listed(*items: dict[str, Any]) -> str:
 
 
 def running() -> str:
-    """The whole cluster as its API knows it."""
-    place = "topology.kubernetes.io/"
+    """Return all nodes, pods and volumes as kubectl JSON."""
+    label_prefix = "topology.kubernetes.io/"
     items = []
     for i, zone in enumerate(ZONES):
         labels = {
             "node-role.kubernetes.io/control-plane": "",
-            f"{place}region": zone[:-1],
-            f"{place}zone": zone,
+            f"{label_prefix}region": zone[:-1],
+            f"{label_prefix}zone": zone,
         }
         name = f"ip-10-30-{i + 1}-11.eu-central-1.compute.internal"
         uuid = f"0E0F52A8-0000-4000-8000-00000000000{i + 1}"
@@ -311,7 +314,7 @@ def running() -> str:
         )
         items.append(volume(f"vault-{i}", name, "10Gi"))
     for i in (1, 2):
-        items.append(node(f"hall-{i}", f"10.50.0.1{i}", {f"{place}region": "hall"}))
+        items.append(node(f"hall-{i}", f"10.50.0.1{i}", {f"{label_prefix}region": "hall"}))
         items.append(pod(f"cilium-{i}", "DaemonSet/cilium", f"hall-{i}", "quay.io/cilium/cilium:v1.18.1"))
         items.append(
             pod(f"shop-{i}", "StatefulSet/shop", f"hall-{i}", "example.org/shop:1", cpu="2", memory="4Gi")

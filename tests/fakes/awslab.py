@@ -1,4 +1,4 @@
-"""For each test a fresh cloud before the one moto (tests/conftest.py), driven by ordinary boto3 over loopback."""
+"""Fixtures for a fresh AWS emulator per test, backed by the shared moto server and called with boto3."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ ANYBODY = Credentials("AKIAANYBODYANYBODYAN", Secret("guessed"))
 
 
 class Loop:
-    """An event loop in a thread, as the supervisor's is in its process."""
+    """An event loop running in its own thread, in place of the supervisor's."""
 
     def __init__(self) -> None:
         self.loop = asyncio.new_event_loop()
@@ -63,7 +63,7 @@ IMAGE_ARM = image_id(talos_image_name("v1.13.9", "us-east-1", "arm64"))
 
 
 def refused(call: Callable[..., Any], **params: Any) -> str:
-    """The error code with which a call is refused."""
+    """Assert that a call fails and return its AWS error code."""
     with pytest.raises(ClientError) as caught:
         call(**params)
     return str(caught.value.response["Error"]["Code"])
@@ -78,7 +78,7 @@ class Net:
     group: str
 
     def launch(self, **changes: Any) -> dict[str, Any]:
-        """Parameters of a launch into it."""
+        """Return RunInstances parameters for this network. A change of None removes a parameter."""
         params = {
             "ImageId": IMAGE,
             "InstanceType": "m6i.large",
@@ -94,7 +94,7 @@ class Net:
 
 @dataclass
 class Lab:
-    """A cloud under test and the clients to it."""
+    """An AWS emulator and its boto3 clients."""
 
     cloud: AwsCloud
     run: Callable[[Coroutine[Any, Any, Any]], Any]
@@ -108,11 +108,11 @@ class Lab:
         return Net(vpc, subnet["Subnet"]["SubnetId"], group["GroupId"])
 
     def launch(self, net: Net, **changes: Any) -> str:
-        """Launches an instance and gives its id."""
+        """Launch an instance and return its id."""
         return str(self.ec2.run_instances(**net.launch(**changes))["Instances"][0]["InstanceId"])
 
     def until(self, instance: str, state: str) -> dict[str, Any]:
-        """Waits until an instance is in a state."""
+        """Return the instance's description once it reaches `state`."""
         deadline = time.monotonic() + 120
         while True:
             row = self.ec2.describe_instances(InstanceIds=[instance])["Reservations"][0]["Instances"][0]
@@ -122,7 +122,7 @@ class Lab:
             time.sleep(0.02)
 
     def end(self, instance: str) -> None:
-        """Terminates an instance and waits for the end."""
+        """Terminate an instance and wait until it has terminated."""
         self.ec2.terminate_instances(InstanceIds=[instance])
         self.until(instance, "terminated")
 
@@ -148,8 +148,8 @@ def make_lab(loop: Loop, moto: MotoBackend) -> Iterator[Callable[..., Lab]]:
         **settings: Any,
     ) -> Lab:
         loop.run(moto.reset())
-        by_hand: Any = {} if clock is None else {"clock": clock.now, "sleep": clock.wait}
-        cloud = AwsCloud(AwsSettings(timings=timings, **settings), hooks=hooks, backend=moto, **by_hand)
+        clock_options: Any = {} if clock is None else {"clock": clock.now, "sleep": clock.wait}
+        cloud = AwsCloud(AwsSettings(timings=timings, **settings), hooks=hooks, backend=moto, **clock_options)
         loop.run(cloud.start())
         labs.append(Lab(cloud, loop.run))
         return labs[-1]
@@ -163,5 +163,5 @@ def make_lab(loop: Loop, moto: MotoBackend) -> Iterator[Callable[..., Lab]]:
 
 @pytest.fixture
 def lab(make_lab: Callable[..., Lab]) -> Lab:
-    """A cloud in which nothing takes time."""
+    """An AWS emulator without delays."""
     return make_lab()

@@ -15,7 +15,7 @@ from meshlab.emulate.etcd.member import TlsFiles
 
 
 class Authority:
-    """A certificate authority that writes what it issues into a directory."""
+    """A CA that writes its certificates and their keys to a directory."""
 
     def __init__(self, directory: Path, name: str = "test ca") -> None:
         self.directory = directory

@@ -1,4 +1,7 @@
-"""A live side made of files: it outlives every runner, counts each effect, and is the oracle of the crash tests."""
+"""Fake provisioning operations and crash injection for runner tests.
+
+The operations act on a file-backed cloud that survives runner crashes, so tests can count every side effect.
+"""
 
 from __future__ import annotations
 
@@ -31,14 +34,14 @@ _SHUTDOWN, _WITHOUT_FLUSH = 0x8004587D, 2
 
 
 class World:
-    """Things by name; creating is an append to a log that is synced, so a kill loses nothing of it."""
+    """Named resources in an fsynced, append-only log that survives SIGKILL."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
         path.mkdir(exist_ok=True)
 
     def create(self, name: str, token: str = "") -> str:
-        """Makes a thing; the same token finds the first one instead."""
+        """Create a resource and return its id. A repeated client token returns the original id."""
         permission.insist()
         if token:
             for row in self.log():
@@ -59,11 +62,11 @@ class World:
         self._append({"op": "delete", "name": name, "token": "", "id": "", "time": time.time()})
 
     def find(self, name: str, lag: float = 0.0) -> str | None:
-        found = None
+        resource_id = None
         for row in self.log():
             if row["name"] == name and row["time"] + lag <= time.time():
-                found = str(row["id"]) if row["op"] == "create" else None
-        return found
+                resource_id = str(row["id"]) if row["op"] == "create" else None
+        return resource_id
 
     def created(self, name: str) -> int:
         return sum(row["op"] == "create" and row["name"] == name for row in self.log())
@@ -87,8 +90,8 @@ class _Fake(Operation):
         return World(Path(self.settings["world"]))
 
     def probe(self, context: Context) -> Probe:
-        found = self.world.find(self.step.id)
-        return Found({"id": found}) if found else Absent()
+        resource_id = self.world.find(self.step.id)
+        return Found({"id": resource_id}) if resource_id else Absent()
 
     def undo(self, context: Context) -> Result:
         self.world.delete(self.step.id)
@@ -96,45 +99,45 @@ class _Fake(Operation):
 
 
 def operation(name: str) -> Callable[[type[Operation]], type[Operation]]:
-    """Enters a class among the operations that a plan may name."""
+    """Return a class decorator that registers an operation under `name`."""
 
-    def enter(cls: type[Operation]) -> type[Operation]:
+    def register(cls: type[Operation]) -> type[Operation]:
         cls.name = name
         OPERATIONS[name] = cls
         return cls
 
-    return enter
+    return register
 
 
 @operation("fake.named")
 class Named(_Fake):
-    """Created without a token; found again by its name."""
+    """Creates a resource without a client token and finds it by name."""
 
     def perform(self, context: Context) -> Result:
-        made = self.world.create(self.step.id)
+        resource_id = self.world.create(self.step.id)
         kill_inside(self.step.id)
-        return {"id": made}
+        return {"id": resource_id}
 
 
 @operation("fake.lagging")
 class Lagging(_Fake):
-    """Like `named`, but a look just after the creation does not see it."""
+    """Creates a resource that probes see only after `LAG_S`."""
 
     lags = True
 
     def probe(self, context: Context) -> Probe:
-        found = self.world.find(self.step.id, LAG_S)
-        return Found({"id": found}) if found else Absent("reads lag")
+        resource_id = self.world.find(self.step.id, LAG_S)
+        return Found({"id": resource_id}) if resource_id else Absent("reads lag")
 
     def perform(self, context: Context) -> Result:
-        made = self.world.create(self.step.id)
+        resource_id = self.world.create(self.step.id)
         kill_inside(self.step.id)
-        return {"id": made}
+        return {"id": resource_id}
 
 
 @operation("fake.inside")
 class Inside(Named):
-    """Can be looked at only where what it reads is there."""
+    """Can be probed only once the step it reads from has a result."""
 
     def probe(self, context: Context) -> Probe:
         context.result(self.step.reads[0])
@@ -143,7 +146,7 @@ class Inside(Named):
 
 @operation("fake.token")
 class Token(_Fake):
-    """Created with a client token: a repeated call gives the first result. Never found by looking."""
+    """Idempotent through its client token. Probes never find the resource."""
 
     repeatable = True
 
@@ -151,19 +154,19 @@ class Token(_Fake):
         return Absent()
 
     def perform(self, context: Context) -> Result:
-        made = self.world.create(self.step.id, context.token)
+        resource_id = self.world.create(self.step.id, context.token)
         kill_inside(self.step.id)
-        return {"id": made}
+        return {"id": resource_id}
 
 
 @operation("fake.once")
 class Once(_Fake):
-    """Irreversible; a look proves whether it happened."""
+    """Irreversible, but a probe shows whether it ran."""
 
     def perform(self, context: Context) -> Result:
-        made = self.world.create(self.step.id)
+        resource_id = self.world.create(self.step.id)
         kill_inside(self.step.id)
-        return {"id": made}
+        return {"id": resource_id}
 
     def never_happened(self, context: Context) -> bool:
         return self.world.created(self.step.id) == 0
@@ -177,27 +180,27 @@ class BlindOnce(_Fake):
         return Absent("nothing shows it")
 
     def perform(self, context: Context) -> Result:
-        made = self.world.create(self.step.id)
+        resource_id = self.world.create(self.step.id)
         kill_inside(self.step.id)
-        return {"id": made}
+        return {"id": resource_id}
 
 
 @operation("fake.secret")
 class SecretMaker(_Fake):
-    """Makes a secret, keeps it in the strongbox, and then fails in the clumsiest way it can once."""
+    """Stores a secret, then fails once with that secret in the error message."""
 
     def perform(self, context: Context) -> Result:
         context.strongbox.put("canary", Secret(CANARY), replace=True)
-        mark = self.world.path / "failed-once"
-        if not mark.exists():
-            mark.touch()
+        marker = self.world.path / "failed-once"
+        if not marker.exists():
+            marker.touch()
             raise ValueError(f"cannot parse {CANARY}")
         return {"id": self.world.create(self.step.id)}
 
 
 @operation("fake.kept")
 class Kept(Named):
-    """Keeps a secret, and then makes what only that one opens."""
+    """Stores a secret, then creates a resource that depends on it."""
 
     def perform(self, context: Context) -> Result:
         context.strongbox.put("kept", Secret(CANARY))
@@ -206,26 +209,26 @@ class Kept(Named):
 
 @operation("fake.caller")
 class Caller(_Fake):
-    """Acts while connections with every kind of key are open, as the real operations do."""
+    """Runs with Talos and Kubernetes credentials in use, as real operations do."""
 
     def perform(self, context: Context) -> Result:
         authority = context.connections.talos_secrets.kubernetes
         context.strongbox.put(KUBECONFIG, kubeconfig(authority), replace=True)
         context.connections.kubernetes.tls()
         with context.connections.talos("10.0.0.1"):
-            made = self.world.create(self.step.id)
+            resource_id = self.world.create(self.step.id)
             kill_inside(self.step.id)
-        return {"id": made}
+        return {"id": resource_id}
 
 
 @operation("fake.flaky")
 class Flaky(_Fake):
-    """Says `retry` twice before it works, and once as it is asked whether it can begin."""
+    """Raises a retryable error once in its precondition check and twice in `perform`."""
 
     def unmet(self, context: Context) -> tuple[str, ...]:
-        asked = self.world.path / "asked"
-        if not asked.exists():
-            asked.touch()
+        marker = self.world.path / "asked"
+        if not marker.exists():
+            marker.touch()
             raise StepFailed("the answer was lost", "retry")
         return ()
 
@@ -240,7 +243,7 @@ class Flaky(_Fake):
 
 @operation("fake.claims")
 class Claims(_Fake):
-    """A verification that holds when a file says so."""
+    """A verification that passes if the file ``holds`` exists."""
 
     def perform(self, context: Context) -> Result:
         holds = (self.world.path / "holds").exists()
@@ -249,7 +252,7 @@ class Claims(_Fake):
 
 @operation("fake.slow")
 class Slow(_Fake):
-    """Works until it is let go by a file."""
+    """Blocks until the file ``gate`` exists."""
 
     def perform(self, context: Context) -> Result:
         gate = self.world.path / "gate"
@@ -260,7 +263,7 @@ class Slow(_Fake):
 
 
 def kubeconfig(authority: pki.CertificateAndKey) -> Secret[str]:
-    """An administrator's kubeconfig, as Talos gives one."""
+    """Return an admin kubeconfig like those that Talos issues."""
     admin = pki.issue(
         authority,
         usage="client",
@@ -279,12 +282,12 @@ def kubeconfig(authority: pki.CertificateAndKey) -> Secret[str]:
 
 
 def kill_inside(step: str) -> None:
-    """Kills this process where a server has committed and its reply is not read yet, if a test asks for that."""
+    """Crash, if requested, after the server has committed but before its reply is read."""
     boundary("inside-effect", step)
 
 
 def lose_power(folder: Path) -> None:
-    """Ends the file system at a folder at once: nothing more reaches its disk."""
+    """Simulate power loss by shutting down the folder's ext4 file system without flushing."""
     descriptor = os.open(folder, os.O_RDONLY)
     try:
         fcntl.ioctl(descriptor, _SHUTDOWN, struct.pack("I", _WITHOUT_FLUSH))
@@ -293,26 +296,26 @@ def lose_power(folder: Path) -> None:
 
 
 def mark_of(marks: Path, boundary: str, step: str) -> Path:
-    """Gives the file that says that a runner was killed there already."""
+    """Return the file that records a crash at this boundary and step."""
     return marks / f"{boundary} {step.replace('/', ' ')}"
 
 
 def boundary(name: str, step: str) -> None:
-    """Kills (or stops) this process, once, at the boundary that the test names in the environment."""
-    wanted = os.environ.get("MESHLAB_TEST_KILL")
-    mark = os.environ.get("MESHLAB_TEST_KILL_MARK")
-    if mark and name in os.environ.get("MESHLAB_TEST_KILL_EACH", "").split():  # once for each step
-        wanted = f"{name}:{step}"
-        mark = str(mark_of(Path(mark), name, step))
-    if wanted == f"{name}:{step}" and mark and not Path(mark).exists():
-        Path(mark).touch()
+    """Kill or stop this process, once, if the environment names this boundary."""
+    crash_point = os.environ.get("MESHLAB_TEST_KILL")
+    marker = os.environ.get("MESHLAB_TEST_KILL_MARK")
+    if marker and name in os.environ.get("MESHLAB_TEST_KILL_EACH", "").split():  # once for each step
+        crash_point = f"{name}:{step}"
+        marker = str(mark_of(Path(marker), name, step))
+    if crash_point == f"{name}:{step}" and marker and not Path(marker).exists():
+        Path(marker).touch()
         if disk := os.environ.get("MESHLAB_TEST_POWER"):
             lose_power(Path(disk))
         os.kill(os.getpid(), int(os.environ.get("MESHLAB_TEST_SIGNAL", "9")))
 
 
 def step(world: Path, name: str, kind: str, *needs: str, **more: object) -> Step:
-    given: dict[str, object] = {
+    defaults: dict[str, object] = {
         "id": name,
         "system": "aws",
         "title": f"Make {name}",
@@ -324,11 +327,11 @@ def step(world: Path, name: str, kind: str, *needs: str, **more: object) -> Step
         "duration": Distribution.constant(1.0),
         "irreversible": kind in ("once", "blind-once"),
     }
-    return Step(**{**given, **more})  # type: ignore[arg-type]
+    return Step(**{**defaults, **more})  # type: ignore[arg-type]
 
 
 def plan_of(*steps: Step, **more: object) -> Plan:
-    given: dict[str, object] = {
+    defaults: dict[str, object] = {
         "name": "a test",
         "purpose": "bring-up",
         "cluster": "hybrid",
@@ -336,11 +339,11 @@ def plan_of(*steps: Step, **more: object) -> Plan:
         "mode": "direct",
         "steps": steps,
     }
-    return Plan(**{**given, **more})  # type: ignore[arg-type]
+    return Plan(**{**defaults, **more})  # type: ignore[arg-type]
 
 
 def small_plan(world: Path) -> Plan:
-    """One step of each kind; two of them side by side."""
+    """Return a four-step plan whose middle steps run in parallel."""
     return plan_of(
         step(world, "vpc", "named", effects=(Effect("us-east-1", after=State.UP),)),
         step(world, "gateway", "lagging", "vpc"),

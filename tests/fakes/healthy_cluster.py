@@ -1,7 +1,7 @@
-"""A healthy reference cluster in memory, as a plan's looks see it; any part can be taken away, silenced or cut off.
+"""An in-memory replacement for `Connections` that imitates the reference cluster, with optional faults.
 
-It stands where `Connections` stands. What it answers is made from the plan's own steps: it proves nothing of a
-vendor, but is quick enough to look at the whole cluster with every single part missing.
+Responses are derived from the plan's own steps, so they prove nothing about real services. The fake is fast
+enough to probe the whole cluster once for every possible missing component.
 """
 
 from __future__ import annotations
@@ -52,18 +52,18 @@ def authority() -> pki.CertificateAndKey:
 
 @dataclass
 class Broken:
-    """What is wrong with the cluster: names of parts.
+    """The components that are broken.
 
     Parameters
     ----------
     gone
-        Steps whose thing is not there: an object of AWS or Kubernetes, a machine's configuration (``talos/…-config``).
+        Ids of steps whose AWS resource, Kubernetes object or machine configuration (``talos/…-config``) is missing.
     dark
-        Machines without power.
+        Machines that are powered off.
     cut
         Pairs of machines without a tunnel.
     sealed
-        Vault pods that are sealed.
+        Sealed Vault pods.
     """
 
     gone: frozenset[str] = frozenset()
@@ -74,7 +74,7 @@ class Broken:
 
 @dataclass
 class HealthyCluster:
-    """Answers every look of a plan as a cluster that is as the plan wants it, but for what is `broken`."""
+    """Responds to probes as a cluster that matches the plan, except for the faults in `broken`."""
 
     plan: Plan
     topology: Topology
@@ -95,7 +95,7 @@ class HealthyCluster:
     # -- machines
 
     def away(self, machine: str) -> bool:
-        """Whether nobody answers there with the cluster's credentials."""
+        """Return whether the machine cannot be reached with the cluster's credentials."""
         return machine in self.broken.dark or bool(
             {f"aws/{machine}", f"talos/{machine}-config"} & self.broken.gone
         )
@@ -216,9 +216,9 @@ class _Machine:
             return []
         if kind in (resources.DISK, resources.DISCOVERED_VOLUME, resources.SYSTEM_DISK):
             return [
-                SimpleNamespace(spec=kind.spec_class(dev_path=f"/dev/{disk.name}", **more))
+                SimpleNamespace(spec=kind.spec_class(dev_path=f"/dev/{disk.name}", **extra_fields))
                 for disk in cluster.topology.machine(self.name).disks
-                for more in [
+                for extra_fields in [
                     {"size": int(disk.size), "transport": disk.medium} if kind is resources.DISK else {}
                 ]
                 if disk.system or kind is not resources.SYSTEM_DISK
@@ -249,8 +249,8 @@ class _Vault:
         return Seal("shamir", self.pod in self.cluster.broken.sealed, migrating=False)
 
     def autopilot(self) -> Autopilot:
-        whole = all(map(self._serves, self.cluster.pods))
-        return Autopilot(whole, int(whole), self.pod, tuple(self.cluster.pods), ())
+        healthy = all(map(self._serves, self.cluster.pods))
+        return Autopilot(healthy, int(healthy), self.pod, tuple(self.cluster.pods), ())
 
     def read(self, path: str) -> dict[str, Any]:
         if path.startswith("sys/policy/"):
@@ -287,7 +287,7 @@ def _pod(name: str, machine: str, ready: bool) -> dict[str, Any]:
 
 
 def on_aws(cluster: HealthyCluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Lets the AWS steps find the cluster's objects, without an account."""
+    """Make the AWS steps find the fake cluster's resources without an account."""
 
     def find(operation: AwsOperation, context: Context) -> Any:
         step = operation.step
@@ -303,29 +303,31 @@ def on_aws(cluster: HealthyCluster, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def _object(step: Step) -> Any:
-    given = step.settings
+    settings = step.settings
     if step.operation == "aws.vpc":
-        return Vpc("vpc", given["cidr"], "available")
+        return Vpc("vpc", settings["cidr"], "available")
     if step.operation == "aws.subnet":
-        return Subnet(step.id, "vpc", given["zone"], given["cidr"], given["public"])
+        return Subnet(step.id, "vpc", settings["zone"], settings["cidr"], settings["public"])
     if step.operation == "aws.gateway":
         return Gateway("gateway", "vpc")
     if step.operation == "aws.route-table":
-        pairs = tuple((name, name) for name in given["subnets"])
+        pairs = tuple((name, name) for name in settings["subnets"])
         return RouteTable("table", "vpc", (("0.0.0.0/0", "gateway"),), pairs, False)
     if step.operation == "aws.security-group":
-        rules = (GroupRule(r["protocol"], r["first"], r["last"], tuple(r["peers"])) for r in given["rules"])
+        rules = (
+            GroupRule(r["protocol"], r["first"], r["last"], tuple(r["peers"])) for r in settings["rules"]
+        )
         return SecurityGroup(
             "group", "vpc", "group", tuple(rules), (GroupRule("-1", -1, -1, ("0.0.0.0/0",)),)
         )
     if step.operation == "aws.launch-template":
         return LaunchTemplate("template", "template", 1)
     if step.operation == "aws.disk-key":
-        return Key("key", "arn", "Enabled", (given["alias"],))
+        return Key("key", "arn", "Enabled", (settings["alias"],))
     if step.operation == "aws.address":
-        return Address(step.id, "198.51.100.1", "association", f"aws/{given['machine']}")
+        return Address(step.id, "198.51.100.1", "association", f"aws/{settings['machine']}")
     if step.operation == "aws.endpoint":
-        return PrivateZone("zone", given["name"], "")
-    address = given["address"]
-    kind = given["instance_type"]
+        return PrivateZone("zone", settings["name"], "")
+    address = settings["address"]
+    kind = settings["instance_type"]
     return SimpleNamespace(id=step.id, state="running", zone="", private_ip=address, public_ip="", type=kind)

@@ -1,4 +1,4 @@
-"""A small cluster in a thread of its own: real etcd, API servers, controllers and kubelets."""
+"""A small Kubernetes test cluster: real etcd with emulated API servers, controllers and kubelets."""
 
 from __future__ import annotations
 
@@ -41,8 +41,6 @@ ETCD_HOST = f"{dialled(network(3))}.0.1"
 
 @dataclass(frozen=True)
 class Pace:
-    """The timers of a lab."""
-
     managers: ManagerTimes
     balancer: BalancerTimes
     kubelets: KubeletTimes
@@ -57,7 +55,7 @@ PATIENT = Pace(
     BalancerTimes(check_timeout_s=PATIENCE_S, silence_s=PATIENCE_S, dial_timeout_s=PATIENCE_S),
     KubeletTimes(lease_s=PATIENCE_S, look_s=0.1),
 )
-"""Nobody is given up. With short leases, their renewal alone is more than a busy machine gets done."""
+"""No lease expires during a test. A busy machine cannot keep up with renewing short leases."""
 QUICK = Pace(
     ManagerTimes(
         election=ElectionTimes(lease_s=6.0, renew_deadline_s=4.5, retry_s=0.3),
@@ -67,7 +65,7 @@ QUICK = Pace(
     BalancerTimes(check_interval_s=0.5, check_timeout_s=3.0, silence_s=4.0, dial_timeout_s=3.0),
     KubeletTimes(lease_s=6.0, renew_s=0.5, status_s=0.5, look_s=0.1),
 )
-"""For a test in which a node or a leader is to be given up."""
+"""For tests in which a node or leader must time out."""
 
 
 @dataclass
@@ -82,7 +80,7 @@ class FakeState:
 
     @property
     def containers(self) -> Mapping[str, FakeState]:
-        """Every container does what the pod does."""
+        """Each container shares the pod's state."""
         return dict.fromkeys(self.names, self)
 
     @property
@@ -96,7 +94,7 @@ class FakeState:
 
 @dataclass
 class FakeRuntime:
-    """Runs nothing: a pod started is a pod running, until a test says otherwise."""
+    """A pod runtime without processes. Started pods are Running until a test changes their state."""
 
     states: dict[str, FakeState] = field(default_factory=dict)
     seen: dict[str, tuple[Mapping[str, Path], Mapping[str, Mapping[str, bytes]]]] = field(
@@ -127,7 +125,7 @@ class FakeRuntime:
         self.seen[pod_key] = (self.seen[pod_key][0], config)
 
     def run(self, pod_key: str, container: str, command: Sequence[str]) -> Ran:
-        """What a command says: its own words; one called `false` fails."""
+        """Echo the command. `false` fails with exit code 3."""
         if command[0] == "false":
             return Ran(3, errors=b"no\n")
         return Ran(output=f"{container}: {' '.join(command)}".encode())
@@ -150,7 +148,7 @@ def node_facts(name: str, zone: str, address: str) -> NodeFacts:
 
 
 class Lab:
-    """The cluster. Everything of it runs in one event loop in a thread."""
+    """A test cluster whose emulated components share one event loop in a background thread."""
 
     def __init__(
         self,
@@ -211,7 +209,7 @@ class Lab:
         self._etcd.kill()
         self._etcd.wait()
 
-    # --- life
+    # --- lifecycle
 
     def __enter__(self) -> Lab:
         self.folder.mkdir(parents=True, exist_ok=True)
@@ -225,24 +223,24 @@ class Lab:
 
     def _admits_pods(self) -> bool:
         accounts = self.get("serviceaccounts", "--all-namespaces")["items"]
-        there = {(one["metadata"]["namespace"], one["metadata"]["name"]) for one in accounts}
-        return there >= {("default", "default"), ("kube-system", "default")}
+        existing = {(account["metadata"]["namespace"], account["metadata"]["name"]) for account in accounts}
+        return existing >= {("default", "default"), ("kube-system", "default")}
 
     def kubeconfig(
         self, user: str = "admin", groups: tuple[str, ...] = ("system:masters",)
     ) -> dict[str, Any]:
         pair = self.authority.issue(user, groups)
 
-        def text(data: bytes) -> str:
+        def encode_base64(data: bytes) -> str:
             return base64.b64encode(data).decode()
 
         cluster = {
             "server": f"https://127.0.0.1:{self.servers[0].port}",
-            "certificate-authority-data": text(self.authority.certificate),
+            "certificate-authority-data": encode_base64(self.authority.certificate),
         }
         credentials = {
-            "client-certificate-data": text(pair.certificate),
-            "client-key-data": text(pair.key),
+            "client-certificate-data": encode_base64(pair.certificate),
+            "client-key-data": encode_base64(pair.key),
         }
         return {
             "apiVersion": "v1",
@@ -328,7 +326,7 @@ class Lab:
             self._thread.join(PATIENCE_S)
             self._loop.close()
 
-    # --- driving it
+    # --- kubectl
 
     def argv(self, *arguments: str) -> list[str]:
         return [str(find("kubectl")), f"--kubeconfig={self.folder / 'kubeconfig.json'}", *arguments]
@@ -350,9 +348,9 @@ class Lab:
         )
 
     def kubectl(self, *arguments: str, stdin: str = "", timeout_s: float = PATIENCE_S) -> str:
-        done = self.try_kubectl(*arguments, stdin=stdin, timeout_s=timeout_s)
-        assert done.returncode == 0, f"kubectl {' '.join(arguments)}: {done.stdout}{done.stderr}"
-        return done.stdout
+        result = self.try_kubectl(*arguments, stdin=stdin, timeout_s=timeout_s)
+        assert result.returncode == 0, f"kubectl {' '.join(arguments)}: {result.stdout}{result.stderr}"
+        return result.stdout
 
     def get(self, *arguments: str) -> Any:
         return json.loads(self.kubectl("get", *arguments, "-o", "json"))
@@ -368,7 +366,7 @@ class Lab:
 
 
 class RealLab(Lab):
-    """The same with Kubernetes' own API server, controller manager and scheduler; logs of pods are not to be had."""
+    """A lab with the real API server, controller manager and scheduler. Pod logs are unavailable."""
 
     async def add_server(self, **options: Any) -> Any:
         self._processes = ProcessTable(self.folder / "state")
@@ -382,7 +380,7 @@ class RealLab(Lab):
 
     async def add_manager(self, name: str) -> Any:
         issued = [self.authority.issue(f"system:{program}") for program in (MANAGER, SCHEDULER)]
-        pairs = [Pair(one.certificate, one.key) for one in issued]
+        pairs = [Pair(pair.certificate, pair.key) for pair in issued]
         managers = ManagerProcesses(
             beside(available()),
             self._pod,
@@ -401,7 +399,7 @@ class RealLab(Lab):
 
 
 def connections(loop: asyncio.AbstractEventLoop) -> int:
-    """How many sockets a loop still serves, besides the one it wakes itself by."""
+    """Count a loop's registered sockets, excluding its wake-up socket."""
     selector: Any = loop._selector  # type: ignore[attr-defined]
     return len(selector.get_map()) - 1
 

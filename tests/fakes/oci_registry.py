@@ -29,8 +29,8 @@ class Registry(ThreadingHTTPServer):
     def push(self, image: str, *architectures: str) -> str:
         """Publish ``repository:tag``, as an index if there are several architectures; return its reference."""
         repository, _, tag = image.partition(":")
-        platforms = [{"os": "linux", "architecture": one} for one in architectures]
-        manifest: object = {"manifests": [{"platform": one} for one in platforms]}
+        platforms = [{"os": "linux", "architecture": architecture} for architecture in architectures]
+        manifest: object = {"manifests": [{"platform": platform} for platform in platforms]}
         if len(platforms) == 1:
             digest = "sha256:" + hashlib.sha256(json.dumps(platforms[0]).encode()).hexdigest()
             self.responses[f"/v2/{repository}/blobs/{digest}"] = (200, {}, platforms[0])

@@ -1,4 +1,4 @@
-"""Two machines that have joined an emulated Omni, for tests of what people and programs ask of it."""
+"""An emulated Omni with two registered machines, for tests of Omni clients."""
 
 from __future__ import annotations
 
@@ -48,27 +48,35 @@ patches:
 
 
 def patiently(still: Callable[[], list[str]]) -> None:
-    """Waits until nothing is left."""
+    """Wait until Omni has no resources left to remove."""
     clock.until(lambda: not still(), "Omni to clean up")
 
 
 def in_a_class(topology: Topology) -> Topology:
-    """Gives the reference cluster with its workers in a machine class."""
+    """Return the topology with its workers in a machine class."""
     return topology.with_component(replace(topology["workers"], technology="machine-class"))
 
 
 class FakeNodes:
-    """The machines of a site in a Kubernetes that there is not: what Omni asks of it, in order."""
+    """A fake Kubernetes node API that records Omni's cordon and drain calls in order."""
 
     def __init__(self, site: Cluster) -> None:
         self._site = site
         self.asked: list[tuple[str, str]] = []
         self.held: set[str] = set()
-        """Nodes whose pods a disruption budget keeps."""
+        """Nodes whose drain is blocked by a PodDisruptionBudget."""
 
     async def versions(self) -> dict[str, str]:
-        there = [one for one in self._site.site.machines.values() if one.config is not None and one.ready]
-        return {one.hostname: str(one.config.kubernetes_version) for one in there if one.config is not None}
+        configured = [
+            machine
+            for machine in self._site.site.machines.values()
+            if machine.config is not None and machine.ready
+        ]
+        return {
+            machine.hostname: str(machine.config.kubernetes_version)
+            for machine in configured
+            if machine.config is not None
+        }
 
     async def cordon(self, node: str, on: bool = True) -> None:
         self.asked.append(("cordon" if on else "uncordon", node))
@@ -80,21 +88,21 @@ class FakeNodes:
 
 
 class Joined:
-    """An Omni with a control plane and a worker that have joined it, and a client of it."""
+    """An Omni, its client, and two registered machines: a control-plane node and a worker."""
 
     def __init__(self, site: Cluster, omni: Omni, account: ServiceAccount) -> None:
         self.site = site
         self.omni = omni
         self.account = account
-        boots_with = (f"siderolink.api={omni.url}?jointoken={omni.join_token.reveal()}",)
-        self.master = site.machine("master-1", 11, installed=True, kernel_arguments=boots_with)
-        self.worker = site.machine("worker-1", 21, kernel_arguments=boots_with)
+        kernel_arguments = (f"siderolink.api={omni.url}?jointoken={omni.join_token.reveal()}",)
+        self.master = site.machine("master-1", 11, installed=True, kernel_arguments=kernel_arguments)
+        self.worker = site.machine("worker-1", 21, kernel_arguments=kernel_arguments)
         self.client = OmniClient(omni.url, account)
         self.nodes = FakeNodes(site)
-        omni.nodes = lambda door, cluster: self.nodes  # type: ignore[assignment, return-value]
+        omni.nodes = lambda proxy, cluster: self.nodes  # type: ignore[assignment, return-value]
 
     def led_to(self, target: Target) -> Target:
-        """Gives a target that leads to this Omni, with the key to it in its folder."""
+        """Point a target at this Omni and write the service account key to its directory."""
         target.directory.mkdir(exist_ok=True)
         private_file.write(target.directory / KEY_FILE, self.account.environment_value().reveal())
         return replace(target, omni_endpoint=self.omni.url)
@@ -104,7 +112,7 @@ class Joined:
         return TEMPLATE.format(master=self.master.hardware.uuid, worker=self.worker.hardware.uuid)
 
     async def bring_up(self) -> None:
-        """Syncs the template and waits until Omni calls the cluster ready."""
+        """Sync the template and wait until Omni reports the cluster ready."""
         await call(
             clusters.sync, self.client, await call(clusters.changes, self.client, self.template), patiently
         )
@@ -117,21 +125,23 @@ class Joined:
 
 @asynccontextmanager
 async def joined(folder: Path, subnet: int) -> AsyncIterator[Joined]:
-    """Gives machines that have joined an Omni, without a cluster yet."""
+    """Start an Omni and register both machines, without creating a cluster."""
     account = ServiceAccount.generate("meshlab")
     async with cluster(folder, shared_bundle(), subnet) as site:
         site.site.join = join
         omni = Omni(site.site, [account])
         await omni.start()
-        found = Joined(site, omni, account)
+        omni_site = Joined(site, omni, account)
         try:
-            for machine in (found.master, found.worker):
+            for machine in (omni_site.master, omni_site.worker):
                 await machine.power_on()
-            await until(lambda: found.master.joined and found.worker.joined, "both have joined")
-            await until(lambda: found.worker.stage == "maintenance", "the worker waits")
+            await until(lambda: omni_site.master.joined and omni_site.worker.joined, "both have joined")
+            await until(lambda: omni_site.worker.stage == "maintenance", "the worker waits")
             statuses = partial(omni.store.specs, types.MACHINE_STATUS)
-            await until(lambda: all(one.connected for one in statuses().values()), "Omni has heard of both")
-            yield found
+            await until(
+                lambda: all(status.connected for status in statuses().values()), "Omni has heard of both"
+            )
+            yield omni_site
         finally:
-            found.client.close()
+            omni_site.client.close()
             await omni.stop()

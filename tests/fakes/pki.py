@@ -1,4 +1,4 @@
-"""A small certificate authority for the tests of the Kubernetes stand-in."""
+"""An in-memory CA for tests of the Kubernetes emulator."""
 
 from __future__ import annotations
 

@@ -101,8 +101,8 @@ class Racks:
     def plan(self, *goals: str) -> Plan:
         """Return the bring-up, reduced to some steps and their dependencies if any are named."""
         plan = plan_bringup(self.topology, self.target, fresh=True, looked=False)
-        kept = {*goals}.union(*map(plan.ancestors, goals))
-        return replace(plan, steps=tuple(step for step in plan if step.id in kept)) if goals else plan
+        required_ids = {*goals}.union(*map(plan.ancestors, goals))
+        return replace(plan, steps=tuple(step for step in plan if step.id in required_ids)) if goals else plan
 
     def installation(self) -> Plan:
         """Return the steps up to the one that starts the worker's installation."""

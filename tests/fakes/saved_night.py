@@ -1,4 +1,4 @@
-"""What somebody saved of a night: a slow disk, a new member, a sealed Vault, a typed command, and a riddle."""
+"""Sample incident evidence: a slow etcd disk, a member list, a sealed Vault, shell history and an unparsable file."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ c1aa0e7f3b52d804, started, cp-1, https://10.8.0.1:2380, https://10.8.0.1:2379, f
 
 
 def saved(folder: Path) -> Path:
-    """Writes the files to a folder of that name."""
+    """Create the folder and write the sample files to it."""
     folder.mkdir(parents=True)
     for name, text in FILES.items():
         (folder / name).write_text(text, encoding="utf-8")

@@ -1,4 +1,4 @@
-"""Lines of a family, spoiled as files are: cut, with anything within, objects with values of another type."""
+"""Hypothesis strategies for corrupted log lines and JSON objects."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 
 from hypothesis import strategies as st
 
-# Numbers of JSON that have more than 64 bits are read as floats.
+# Integers are limited to 64 bits, because larger JSON numbers are parsed as floats.
 JUNK: st.SearchStrategy[Any] = (
     st.none()
     | st.booleans()
@@ -24,7 +24,7 @@ JUNK: st.SearchStrategy[Any] = (
 
 @st.composite
 def spoiled(draw: st.DrawFn, lines: Sequence[str]) -> str:
-    """Gives a line with a part of it replaced by any text, or cut off."""
+    """Draw a line with a span replaced by random text, possibly truncated."""
     line = draw(st.sampled_from(lines))
     start = draw(st.integers(0, len(line)))
     end = draw(st.integers(start, len(line)))
@@ -33,13 +33,13 @@ def spoiled(draw: st.DrawFn, lines: Sequence[str]) -> str:
 
 @st.composite
 def misfitting(draw: st.DrawFn, items: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
-    """Gives an object with one of its values, at any depth, replaced by something of another type."""
+    """Draw an object with one value, at any depth, replaced by a value of arbitrary type."""
     item = copy.deepcopy(dict(draw(st.sampled_from(items))))
-    within: Any = item
+    container: Any = item
     while True:
-        key = draw(st.sampled_from(list(within) if isinstance(within, dict) else range(len(within))))
-        below = within[key]
-        if not below or not isinstance(below, (dict, list)) or draw(st.booleans()):
-            within[key] = draw(JUNK)
+        key = draw(st.sampled_from(list(container) if isinstance(container, dict) else range(len(container))))
+        child = container[key]
+        if not child or not isinstance(child, (dict, list)) or draw(st.booleans()):
+            container[key] = draw(JUNK)
             return item
-        within = below
+        container = child

@@ -1,4 +1,4 @@
-"""Weather that a test makes: it strikes as it is told, and not by chance."""
+"""A deterministic API fault injector that tests control."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from meshlab.emulate.network.api_faults import OF_SOME, Trouble, Weather
 
 
 class Storm(Weather):
-    """``trouble`` strikes the next call that it fits, ``always`` every one."""
+    """Injects ``trouble`` into the next applicable call, and the faults in ``always`` into every one."""
 
     trouble: Trouble | None = None
     always: frozenset[Trouble] = frozenset()

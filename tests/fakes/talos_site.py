@@ -1,4 +1,4 @@
-"""A small cluster of emulated machines with real etcd, for tests; addresses are of network 1 if not told."""
+"""A small test cluster of emulated Talos machines with real etcd, by default on test network 1."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ from support.clock import PATIENCE_S
 from support.needs import skip, vendor
 
 OF_EVERY_MINOR = "v1.35.4"
-"""A Kubernetes that each Talos runs which meshlab brings up."""
+"""A Kubernetes version that runs on every supported Talos release."""
 QUICK = Timings(
     boot_s=0.05,
     install_s=0.05,
@@ -57,24 +57,24 @@ QUICK = Timings(
 
 @functools.cache
 def shared_bundle() -> SecretsBundle:
-    """One secrets bundle for every test: its RSA key is slow to make."""
+    """Return a cached secrets bundle, because generating its RSA key is slow."""
     return SecretsBundle.generate()
 
 
 def minor_of_talosctl() -> Number:
-    """The minor release of the talosctl at hand; who asks is skipped where meshlab brings up no such Talos."""
-    asking = [str(vendor("talosctl")), "version", "--client", "--short"]
-    said = subprocess.run(asking, capture_output=True, text=True, timeout=PATIENCE_S, check=True).stdout
-    found = re.search(r"v(\d+)\.(\d+)\.", said)
-    assert found is not None, said
-    number = int(found[1]), int(found[2])
+    """Return talosctl's major and minor version. Skip the test if meshlab does not support it."""
+    command = [str(vendor("talosctl")), "version", "--client", "--short"]
+    output = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=True).stdout
+    match = re.search(r"v(\d+)\.(\d+)\.", output)
+    assert match is not None, output
+    number = int(match[1]), int(match[2])
     if number not in MINORS:
-        skip("talosctl", f"this one is of {found[0]}x, which meshlab does not bring up")
+        skip("talosctl", f"this one is of {match[0]}x, which meshlab does not bring up")
     return number
 
 
 class EtcdHooks(NoHooks):
-    """Hooks that run real etcd processes, and remember what else was asked for."""
+    """Machine hooks that run real etcd processes and record service starts."""
 
     def __init__(self, directory: Path) -> None:
         self.processes = ProcessTable(directory)
@@ -139,7 +139,7 @@ class EtcdHooks(NoHooks):
 
 
 class Cluster:
-    """Machines, their settings, and clients of them."""
+    """Creates emulated machines, their configurations and their API clients."""
 
     def __init__(
         self,
@@ -170,7 +170,7 @@ class Cluster:
     def machine(
         self, name: str, host: int, *, user_data: Secret[str] | None = None, **hardware: Any
     ) -> Machine:
-        described = Hardware(
+        spec = Hardware(
             name=name,
             address=self.address(host),
             uuid=f"00000000-0000-4000-8000-{host:012x}",
@@ -178,27 +178,27 @@ class Cluster:
             network=f"{self.network}.0/24",
             **{"talos": self.settings.talos_version, **hardware},
         )
-        return Machine(described, self.site, self.directory / name, user_data=user_data)
+        return Machine(spec, self.site, self.directory / name, user_data=user_data)
 
     def config(self, name: str, role: Any = "controlplane", **settings: Any) -> Secret[str]:
         return machine_config(self.bundle, self.settings, NodeSettings(role, hostname=name, **settings))
 
     def client(self, host: int, config: Talosconfig | None = None, **options: Any) -> TalosClient:
-        """A client with admin rights; ``config`` gives others."""
-        made = TalosClient(
+        """Return an admin client, or one with the credentials in ``config``."""
+        client = TalosClient(
             self.address(host), config or self.talosconfig, dial=loopback, **{"timeout_s": 60.0, **options}
         )
-        self._clients.append(made)
-        return made
+        self._clients.append(client)
+        return client
 
     def insecure(self, host: int) -> TalosClient:
-        """A client without proof, for maintenance mode."""
-        made = TalosClient(self.address(host), None, timeout_s=60.0, dial=loopback)
-        self._clients.append(made)
-        return made
+        """Return an unauthenticated client for maintenance mode."""
+        client = TalosClient(self.address(host), None, timeout_s=60.0, dial=loopback)
+        self._clients.append(client)
+        return client
 
     async def control_planes(self, count: int) -> list[Machine]:
-        """Machines from an installed image with their configuration in user data, switched on."""
+        """Power on preinstalled control-plane nodes that are configured through user data."""
         machines = []
         for number in range(1, count + 1):
             name = f"master-{number}"
@@ -210,7 +210,7 @@ class Cluster:
         return machines
 
     async def worker(self, **settings: Any) -> Machine:
-        """A worker that runs; a master that can sign its certificate is there already."""
+        """Start a worker. A control-plane node must be running to sign its certificate."""
         config = self.config("worker-1", "worker", **settings)
         machine = self.machine("worker-1", 21, user_data=config, installed=True)
         await machine.power_on()
@@ -218,7 +218,7 @@ class Cluster:
         return machine
 
     async def two_clusters(self) -> list[Machine]:
-        """Two masters of one configuration that did not see each other when each was told to found etcd."""
+        """Bootstrap etcd on two partitioned nodes of the same cluster, then reconnect them."""
         names = ("master-1", "master-2")
         self.cuts |= {names, names[::-1]}
         masters = await self.control_planes(2)
@@ -243,16 +243,16 @@ class Cluster:
 async def cluster(
     directory: Path, bundle: SecretsBundle, subnet: int, timings: Timings = QUICK, network: str = network(1)
 ) -> AsyncIterator[Cluster]:
-    made = Cluster(directory, bundle, subnet, timings, network)
+    site = Cluster(directory, bundle, subnet, timings, network)
     try:
-        yield made
+        yield site
     finally:
-        await made.close()
+        await site.close()
 
 
 @contextlib.asynccontextmanager
 async def with_kubernetes(site: Cluster, addresses: Mapping[str, str]) -> AsyncIterator[ClusterHooks]:
-    """Machines that run what those of the embedded cluster do: etcd, API servers, kubelets, pods."""
+    """Make the site's machines run etcd, API servers, kubelets and pods, as in the full emulator."""
     fabric = Fabric(addresses)
     processes = ProcessTable(site.directory / "processes", fabric)
     pods = Pods(fabric, processes, site.directory / "pods", addresses)
@@ -271,10 +271,10 @@ async def with_kubernetes(site: Cluster, addresses: Mapping[str, str]) -> AsyncI
 
 
 async def until(holds: Callable[[], Any], what: str, deadline_s: float = PATIENCE_S) -> Any:
-    """Polls until something holds; fails with ``what`` when it does not in time."""
+    """Poll until `condition` returns a truthy value, and return it. Fail on timeout."""
     try:
         async with asyncio.timeout(deadline_s):
-            while not (result := holds()):  # noqa: ASYNC110 - what is waited for has no event
+            while not (result := holds()):  # noqa: ASYNC110 - there is no event to await
                 await asyncio.sleep(0.02)
             return result
     except TimeoutError:
@@ -282,12 +282,12 @@ async def until(holds: Callable[[], Any], what: str, deadline_s: float = PATIENC
 
 
 async def call(function: Callable[..., Any], *arguments: Any, **keywords: Any) -> Any:
-    """Runs a blocking call of a client beside the machines' event loop."""
+    """Run a blocking client call in a thread, so that the machines' event loop keeps running."""
     return await asyncio.to_thread(function, *arguments, **keywords)
 
 
 async def following(stream: Iterator[Any]) -> Any:
-    """The next thing of a blocking stream. An end is a failure: no future can hold a StopIteration, and would hang."""
+    """Return a blocking stream's next item. Fail at its end, since StopIteration in a future would hang."""
     item = await call(next, stream, None)
     assert item is not None, "the stream ended"
     return item

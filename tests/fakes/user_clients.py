@@ -1,4 +1,4 @@
-"""Clients as a user creates them, and a cluster as another tool leaves it. Everything is on loopback."""
+"""User-built SDK clients on loopback, and the objects of a cluster that meshlab did not provision."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A cluster that exists only as answers: what probes of it would have written down."""
+"""Synthetic probe recordings of the reference cluster, as `incident watch` would write them."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from typing import Any
 from meshlab.incident.collect.observe.samples import Outcome, Sample, SampleLog, Samples
 
 Answer = tuple[Outcome, Mapping[str, Any], float]
-"""Outcome, answer, seconds that it took."""
+"""The outcome, payload and latency in seconds."""
 
 UP: Answer = ("answered", {"stage": "running", "ready": True, "boot_id": "b1"}, 0.01)
 SILENT: Answer = ("silent", {}, 2.0)
@@ -22,19 +22,19 @@ SILENT: Answer = ("silent", {}, 2.0)
 def asked(
     kind: str, component: str, end: float, says: Callable[[float], Answer], interval: float = 0.5
 ) -> list[Sample]:
-    """Asks one thing from 0 to `end`, as the observer would: the next question waits for the last answer."""
-    found: list[Sample] = []
+    """Poll a component from 0 to `end`. As in the observer, each probe waits for the previous response."""
+    samples: list[Sample] = []
     due = 0.05
     while due < end:
-        outcome, answer, took = says(due)
-        if due + took <= end:
-            found.append(Sample(kind, component, due, due + took, outcome, answer, "", 0))
-        due = max(due + interval, due + took)
-    return found
+        outcome, answer, latency_s = says(due)
+        if due + latency_s <= end:
+            samples.append(Sample(kind, component, due, due + latency_s, outcome, answer, "", 0))
+        due = max(due + interval, due + latency_s)
+    return samples
 
 
 def written(*runs: list[Sample], end: float, interval: float = 0.5) -> Samples:
-    """Gives the samples numbered as in a file, by the time they were answered."""
+    """Merge samples by response time and assign their line numbers."""
     ordered = sorted((s for run in runs for s in run), key=lambda s: (s.got, s.probe, s.component))
     numbered = tuple(
         Sample(s.probe, s.component, s.sent, s.got, s.outcome, s.answer, s.error, line)
@@ -48,20 +48,20 @@ def member(name: str, leader: str, term: int, index: int) -> Answer:
 
 
 def master_1_dies(at: float = 10.0, end: float = 30.0, election: float = 1.5) -> Samples:
-    """master-1 leads etcd and holds the active Vault pod; it goes silent; master-2 leads after the election."""
+    """Record the loss of master-1, the etcd leader and active Vault node. master-2 wins the etcd election."""
 
     def machine(name: str) -> Callable[[float], Answer]:
         return lambda t: SILENT if name == "master-1" and t >= at else UP
 
     def etcd(name: str) -> Callable[[float], Answer]:
-        def says(t: float) -> Answer:
+        def respond(t: float) -> Answer:
             if name == "master-1" and t >= at:
                 return SILENT
             if t < at + election:
                 return member(name, "id-master-1", 2, int(min(t, at) * 10))
             return member(name, "id-master-2", 3, int(t * 10))
 
-        return says
+        return respond
 
     def write(t: float) -> Answer:
         if at <= t < at + election:
@@ -69,7 +69,7 @@ def master_1_dies(at: float = 10.0, end: float = 30.0, election: float = 1.5) ->
         return ("answered", {"endpoint": "master-2"}, 0.02)
 
     def vault(name: str) -> Callable[[float], Answer]:
-        def says(t: float) -> Answer:
+        def respond(t: float) -> Answer:
             if name == "master-1":
                 return (
                     SILENT
@@ -79,7 +79,7 @@ def master_1_dies(at: float = 10.0, end: float = 30.0, election: float = 1.5) ->
             standby = not (name == "master-3" and t >= at + 8)
             return ("answered", {"initialized": True, "sealed": False, "standby": standby}, 0.01)
 
-        return says
+        return respond
 
     masters = ["master-1", "master-2", "master-3"]
     workers = ["worker-1", "worker-2", "worker-3"]
@@ -93,9 +93,9 @@ def master_1_dies(at: float = 10.0, end: float = 30.0, election: float = 1.5) ->
 
 
 def raw_folder(folder: Path) -> Path:
-    """Writes what a watch of `master_1_dies` leaves: samples, a log that has a reader and one that has none."""
-    led = {"level": "info", "ts": "2026-09-21T14:13:32.000Z", "msg": "ab became leader at term 3"}
-    logs = {"etcd-master-2.log": json.dumps(led) + "\n", "notes-of-somebody.txt": "unread"}
+    """Write the leader failure's samples, one parsable log and one unparsable file."""
+    leader_record = {"level": "info", "ts": "2026-09-21T14:13:32.000Z", "msg": "ab became leader at term 3"}
+    logs = {"etcd-master-2.log": json.dumps(leader_record) + "\n", "notes-of-somebody.txt": "unread"}
     return kept(master_1_dies(), folder, logs)
 
 
@@ -106,9 +106,9 @@ BEGINS_S = 20.0
 END_S = 90.0
 REFUSES: Answer = ("refused", {}, 0.01)
 Other = Mapping[str, Any] | Answer
-"""What is otherwise in an answer, or another answer altogether."""
+"""Payload fields to change, or a complete replacement response."""
 Changes = Mapping[tuple[str, str], Other | Callable[[float], Other]]
-"""By probe and component: what is answered from `BEGINS_S` on."""
+"""Overrides by probe and component, applied from `FAULT_START_S`."""
 
 
 def _well(probe: str, name: str, time: float) -> dict[str, Any]:
@@ -133,29 +133,31 @@ def _well(probe: str, name: str, time: float) -> dict[str, Any]:
 
 
 def situation(changes: Changes, *, omni_s: Callable[[float], float] | None = None) -> Samples:
-    """Gives a watch of the reference cluster in which everything is well, but for some answers.
+    """Record a healthy reference cluster with some responses overridden.
 
-    With `omni_s` it goes through Omni, which adds so many seconds to what is asked at an instant.
+    If given, `omni_s` maps a time to the latency that the Omni proxy adds.
     """
 
-    def says(probe: str, name: str) -> Callable[[float], Answer]:
+    def make_responder(probe: str, name: str) -> Callable[[float], Answer]:
         def answer(time: float) -> Answer:
-            other = changes.get((probe, name), {}) if time >= BEGINS_S else {}
-            other = other(time) if callable(other) else other
+            override = changes.get((probe, name), {}) if time >= BEGINS_S else {}
+            override = override(time) if callable(override) else override
             return (
-                other
-                if isinstance(other, tuple)
-                else ("answered", {**_well(probe, name, time), **other}, 0.01)
+                override
+                if isinstance(override, tuple)
+                else ("answered", {**_well(probe, name, time), **override}, 0.01)
             )
 
         return answer
 
-    of = {"machine": MACHINES, "mesh": MACHINES, "etcd": MASTERS, "vault": MASTERS}
-    of |= {"chain": ("solana", "ethereum", "tron"), "kubernetes-api": ("kubernetes-api",)}
-    of |= {"management": ("management",)} if omni_s else {}
-    way = partial(_through_omni, omni_s) if omni_s else lambda probe, name, answer: answer
+    components = {"machine": MACHINES, "mesh": MACHINES, "etcd": MASTERS, "vault": MASTERS}
+    components |= {"chain": ("solana", "ethereum", "tron"), "kubernetes-api": ("kubernetes-api",)}
+    components |= {"management": ("management",)} if omni_s else {}
+    route = partial(_through_omni, omni_s) if omni_s else lambda probe, name, answer: answer
     runs = (
-        asked(probe, name, END_S, way(probe, name, says(probe, name))) for probe in of for name in of[probe]
+        asked(probe, name, END_S, route(probe, name, make_responder(probe, name)))
+        for probe in components
+        for name in components[probe]
     )
     return replace(written(*runs, end=END_S), through_omni=omni_s is not None)
 
@@ -163,20 +165,24 @@ def situation(changes: Changes, *, omni_s: Callable[[float], float] | None = Non
 def _through_omni(
     omni_s: Callable[[float], float], probe: str, name: str, says: Callable[[float], Answer]
 ) -> Callable[[float], Answer]:
-    """Omni's delay varies by a third; pods, the API and Omni itself are waited for a second longer than Talos."""
-    dice = Random(f"{probe} {name}")
-    patience = 2.0 if probe in ("machine", "etcd", "mesh") else 3.0
+    """Add Omni's latency, varied by a third. Non-Talos probes have a timeout that is one second longer."""
+    rng = Random(f"{probe} {name}")
+    timeout_s = 2.0 if probe in ("machine", "etcd", "mesh") else 3.0
 
     def answer(time: float) -> Answer:
-        outcome, said, took = says(time)
-        took += omni_s(time) * dice.uniform(2 / 3, 4 / 3)
-        return ("silent", {}, patience) if outcome == "silent" or took > patience else (outcome, said, took)
+        outcome, payload, latency_s = says(time)
+        latency_s += omni_s(time) * rng.uniform(2 / 3, 4 / 3)
+        return (
+            ("silent", {}, timeout_s)
+            if outcome == "silent" or latency_s > timeout_s
+            else (outcome, payload, latency_s)
+        )
 
     return answer
 
 
 def kept(samples: Samples, folder: Path, logs: Mapping[str, str] | None = None) -> Path:
-    """Writes what a watch leaves: its samples, and files in ``logs/``."""
+    """Write the samples and ``logs/`` as `incident watch` does."""
     with SampleLog(
         folder / "samples.jsonl",
         epoch=samples.epoch,

@@ -1,7 +1,7 @@
-"""Spoils so many bytes of what each reader of evidence knows, and makes incidents of them, up to their causes.
+"""Fuzz each log parser by running mutated samples through the full incident pipeline.
 
-python tests/fuzz/evidence.py                          # ten million bytes for each reader
-python tests/fuzz/evidence.py --reader etcd --case 7   # one file again, with what it raises
+python tests/fuzz/evidence.py                          # ten million bytes per parser
+python tests/fuzz/evidence.py --reader etcd --case 7   # reproduce one case with its traceback
 """
 
 from __future__ import annotations
@@ -32,13 +32,12 @@ from meshlab.model.spec import reference
 
 TESTS = Path(__file__).parents[1]
 FILE = 100_000
-"""Bytes of one spoiled file."""
 LONGER = 1_000
-"""Bytes by which a spoiled text may be longer: a token that stands 5,000 times would be most of what is counted."""
+"""Limit on a mutated sample's growth, so that a token repeated 5,000 times cannot dominate the byte count."""
 
 
 def _texts() -> Iterator[str]:
-    """Gives every text that the tests of readers and of findings spell out, and the objects at their heads."""
+    """Yield the string literals and module-level constants of the parser tests."""
     sys.path += [str(TESTS / folder) for folder in ("", "incident")]
     for folder in ("parse/parsers",):
         for path in sorted((TESTS / "incident" / folder).rglob("test_*.py")):
@@ -49,39 +48,44 @@ def _texts() -> Iterator[str]:
             module = sys.modules[spec.name] = importlib.util.module_from_spec(spec)
             spec.loader.exec_module(module)
             for name, value in vars(module).items():
-                for one in (
-                    (value if isinstance(value, (list, tuple)) else (value,)) if name.isupper() else ()
-                ):
-                    if isinstance(one, (str, dict)):
-                        yield one if isinstance(one, str) else json.dumps(one, default=str, skipkeys=True)
+                if not name.isupper():
+                    continue
+                items = value if isinstance(value, (list, tuple)) else (value,)
+                for sample in items:
+                    if isinstance(sample, (str, dict)):
+                        yield (
+                            sample
+                            if isinstance(sample, str)
+                            else json.dumps(sample, default=str, skipkeys=True)
+                        )
 
 
 @cache
 def sound() -> dict[str, list[str]]:
-    """Gives the texts that each reader takes."""
-    found: dict[str, list[str]] = defaultdict(list)
+    """Return the samples that each parser recognizes."""
+    samples: dict[str, list[str]] = defaultdict(list)
     for text in dict.fromkeys(text for text in _texts() if len(text) > 20):
         pieces = Pieces(READERS).read(io.BytesIO(text.encode(errors="replace")))
         for reader in sorted({piece.reader for piece in pieces}):
-            found[reader].append(text)
-    return found
+            samples[reader].append(text)
+    return samples
 
 
 def file_of(reader: str, case: int, size: int = FILE) -> bytes:
-    """Gives a file of one reader's texts, of which two in three are spoiled: rules need some that are not."""
-    dice = random.Random(f"{reader}/{case}")
+    """Return a file of one parser's samples. A third stay unmutated, so that detection rules still fire."""
+    rng = random.Random(f"{reader}/{case}")
     data = bytearray()
     while len(data) < size:
-        text = dice.choice(sound()[reader])
-        one = spoiled(text, "json" if text[0] == "{" else "text", dice) if dice.random() < 2 / 3 else None
-        if one is None or len(one) > len(text) + LONGER or b"\0\0" in one:
-            one = text.encode(errors="replace")
-        data += one.replace(b"\0", b"") + b"\n"
+        text = rng.choice(sound()[reader])
+        sample = spoiled(text, "json" if text[0] == "{" else "text", rng) if rng.random() < 2 / 3 else None
+        if sample is None or len(sample) > len(text) + LONGER or b"\0\0" in sample:
+            sample = text.encode(errors="replace")
+        data += sample.replace(b"\0", b"") + b"\n"
     return bytes(data)
 
 
 def take(data: bytes) -> bool:
-    """Makes an incident of a file; gives whether it was read."""
+    """Build an incident from a file and return whether the file was accepted."""
     with tempfile.TemporaryDirectory() as folder:
         (Path(folder) / "master-1.log").write_bytes(data)
         try:
@@ -92,19 +96,21 @@ def take(data: bytes) -> bool:
 
 
 def main() -> int:
-    asked = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    asked.add_argument("--bytes", type=int, default=10_000_000)
-    asked.add_argument("--reader", choices=[reader.name for reader in READERS])
-    asked.add_argument("--case", type=int)
-    given = asked.parse_args()
-    if given.case is not None:
-        print("read" if take(file_of(given.reader, given.case)) else "refused")
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("--bytes", type=int, default=10_000_000)
+    parser.add_argument("--reader", choices=[reader.name for reader in READERS])
+    parser.add_argument("--case", type=int)
+    options = parser.parse_args()
+    if options.case is not None:
+        print("read" if take(file_of(options.reader, options.case)) else "refused")
         return 0
     failed = 0
-    for reader in [given.reader] if given.reader else [one.name for one in READERS]:
+    for reader in [options.reader] if options.reader else [log_parser.name for log_parser in READERS]:
         read = case = 0
         slowest = 0.0
-        while read < given.bytes and case < 2 * given.bytes / FILE + 10:
+        while read < options.bytes and case < 2 * options.bytes / FILE + 10:
             data = file_of(reader, case)
             began = time.process_time()
             try:
@@ -114,10 +120,10 @@ def main() -> int:
                 print(f"--- --reader {reader!r} --case {case}\n{traceback.format_exc(-3)}", file=sys.stderr)
             case = case + 1
             slowest = max(slowest, time.process_time() - began)
-        told = (
+        summary = (
             f"{read:,} bytes of {len(sound()[reader])} texts in {case} files, the slowest in {slowest:.1f} s"
         )
-        print(f"{reader}: {told}", flush=True)
+        print(f"{reader}: {summary}", flush=True)
     print(f"{failed} tracebacks; at most {resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024} MiB")
     return int(failed > 0)
 

@@ -1,4 +1,4 @@
-"""Spoils many files and takes each as the commands do: ``make fuzz``, ``make fuzz COUNT=100000 SEED=7``."""
+"""Fuzz the CLI's input formats with mutated files: ``make fuzz``, ``make fuzz COUNT=100000 SEED=7``."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from watched import HANG_S, KINDS, MEMORY, Case, Outcome, Watched
 
 @dataclass
 class Tally:
-    """What came of a share of the cases."""
+    """The outcomes of one shard of cases."""
 
     counts: Counter[str] = field(default_factory=Counter)
     by_kind: Counter[tuple[str, str]] = field(default_factory=Counter)
@@ -26,42 +26,46 @@ class Tally:
     largest: int = 0
 
     def add(self, case: Case, found: Outcome) -> None:
-        what = "memory" if found.memory > MEMORY else found.what
-        self.counts[what] += 1
-        self.by_kind[case.kind, what] += 1
-        if what not in ("answered", "refused"):
+        status = "memory" if found.memory > MEMORY else found.what
+        self.counts[status] += 1
+        self.by_kind[case.kind, status] += 1
+        if status not in ("answered", "refused"):
             self.failures.append((case, found))
-            told = f"--- {what}: --kind {case.kind} --case {case.seed}\n{found.text}"
-            print(told, file=sys.stderr, flush=True)
+            message = f"--- {status}: --kind {case.kind} --case {case.seed}\n{found.text}"
+            print(message, file=sys.stderr, flush=True)
         if found.seconds > self.slowest[0]:
             self.slowest = (found.seconds, case)
         self.largest = max(self.largest, found.memory)
 
 
 def main() -> None:
-    asked = argparse.ArgumentParser(description=__doc__)
-    asked.add_argument("--count", type=int, default=10_000)
-    asked.add_argument("--seed", type=int, default=1)
-    asked.add_argument("--workers", type=int, default=min(4, os.cpu_count() or 1))
-    asked.add_argument("--kind", choices=KINDS, help="one format only")
-    asked.add_argument("--case", type=int, help="this one case of --kind, with what was said of it")
-    given = asked.parse_args()
-    if given.case is not None:
-        with Watched() as watched:
-            print(watched.outcome(Case(given.kind, given.case)))
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--count", type=int, default=10_000)
+    parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--workers", type=int, default=min(4, os.cpu_count() or 1))
+    parser.add_argument("--kind", choices=KINDS, help="one format only")
+    parser.add_argument("--case", type=int, help="this one case of --kind, with what was said of it")
+    options = parser.parse_args()
+    if options.case is not None:
+        with Watched() as worker:
+            print(worker.outcome(Case(options.kind, options.case)))
         return
     began = time.monotonic()
-    shares = [range(start, given.count, given.workers) for start in range(given.workers)]
-    with ThreadPoolExecutor(given.workers) as pool:
-        tallies = list(pool.map(lambda share: _share(share, given.seed, given.kind), shares))
-    found = sum((t.counts for t in tallies), Counter[str]())
+    shards = [range(start, options.count, options.workers) for start in range(options.workers)]
+    with ThreadPoolExecutor(options.workers) as pool:
+        tallies = list(pool.map(lambda shard: _share(shard, options.seed, options.kind), shards))
+    totals = sum((t.counts for t in tallies), Counter[str]())
     seconds, slow = max((t.slowest for t in tallies), key=lambda pair: pair[0])
     for kind in KINDS:
-        told = sum((t.by_kind for t in tallies), Counter[tuple[str, str]]())
-        print(f"{kind}: " + ", ".join(f"{n} {what}" for (k, what), n in sorted(told.items()) if k == kind))
+        by_kind = sum((t.by_kind for t in tallies), Counter[tuple[str, str]]())
+        print(
+            f"{kind}: "
+            + ", ".join(f"{n} {status}" for (k, status), n in sorted(by_kind.items()) if k == kind)
+        )
     print(
-        f"fuzz: {given.count} mutations, seed {given.seed}: {found['refused']} refused, {found['answered']} answered, "
-        f"{found['traceback']} tracebacks, {found['hang']} hangs over {HANG_S:g} s, {found['memory']} over 1 GiB; "
+        f"fuzz: {options.count} mutations, seed {options.seed}: "
+        f"{totals['refused']} refused, {totals['answered']} answered, {totals['traceback']} tracebacks, "
+        f"{totals['hang']} hangs over {HANG_S:g} s, {totals['memory']} over 1 GiB; "
         f"slowest {seconds:.1f} CPU s ({slow and slow.kind} {slow and slow.seed}), most memory "
         f"{max(t.largest for t in tallies) / 2**20:.0f} MiB; {time.monotonic() - began:.0f} s"
     )
@@ -70,9 +74,9 @@ def main() -> None:
 
 def _share(numbers: range, seed: int, kind: str | None) -> Tally:
     tally = Tally()
-    with Watched() as watched:
+    with Watched() as worker:
         for case in _cases(numbers, seed, kind):
-            tally.add(case, watched.outcome(case))
+            tally.add(case, worker.outcome(case))
     return tally
 
 

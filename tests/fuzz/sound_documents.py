@@ -1,4 +1,4 @@
-"""The sound documents that the fuzzer spoils, by format."""
+"""The fuzzer's seed corpus: valid documents in each input format."""
 
 from __future__ import annotations
 
@@ -158,7 +158,7 @@ TARGET = json.dumps(
 
 @cache
 def incident() -> dict[str, str]:
-    """The files of an incident's folder, by name."""
+    """Return the contents of a valid incident folder, by file name."""
     from meshlab.model.spec import data_file
 
     row = {
@@ -233,7 +233,7 @@ def incident() -> dict[str, str]:
 
 @cache
 def documents() -> Mapping[str, tuple[str, ...]]:
-    """Gives the sound documents of each format; of an incident the names of its files."""
+    """Return the valid documents of each format. For incidents, return the names of the files to mutate."""
     scenarios = tuple(
         path.read_text(encoding="utf-8") for path in sorted((DATA / "scenarios").glob("*.yaml"))
     )

@@ -1,4 +1,4 @@
-"""The sound files that other programs keep designs and evidence in, which the fuzzer spoils."""
+"""Fuzzer seeds in other tools' formats, such as talconfig, Terraform and support bundles."""
 
 from __future__ import annotations
 
@@ -252,4 +252,4 @@ kelp       Ready      <none>          12d   v1.36.1
         ),
     ),
 }
-"""Of each format: what its file is called, how it is spoiled, and the documents."""
+"""The file name, syntax and valid documents of each format."""

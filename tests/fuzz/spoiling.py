@@ -1,4 +1,4 @@
-"""How a sound document is spoiled: by its structure where it has one, else by its text or its bytes."""
+"""Random mutations of a document's structure, text or bytes."""
 
 from __future__ import annotations
 
@@ -33,14 +33,13 @@ ENCODINGS = ("utf-16", "utf-32", "latin-1", "utf-7", "utf-8-sig", "cp037")
 
 
 def spoiled(text: str, form: str, dice: random.Random) -> bytes:
-    """Gives a document with one to three things wrong in it; the same dice give the same."""
+    """Apply one to three mutations and encode the result. The output depends only on the arguments."""
     for _ in range(dice.choice((1, 1, 1, 2, 3))):
         text = _once(text, form, dice)
     return _bytes(text, dice)
 
 
 def archived(data: bytes) -> bytes:
-    """Gives an archive that holds a file."""
     archive = io.BytesIO()
     with zipfile.ZipFile(archive, "w", zipfile.ZIP_DEFLATED) as files:
         files.writestr(zipfile.ZipInfo("coral/node.log"), data)
@@ -48,59 +47,69 @@ def archived(data: bytes) -> bytes:
 
 
 def with_other_bytes(data: bytes, count: int, dice: random.Random) -> bytes:
-    """Gives the same with so many bytes changed."""
-    found = bytearray(data)
+    """Overwrite `count` random bytes."""
+    buffer = bytearray(data)
     for _ in range(count if data else 0):
-        found[dice.randrange(len(found))] = dice.randrange(256)
-    return bytes(found)
+        buffer[dice.randrange(len(buffer))] = dice.randrange(256)
+    return bytes(buffer)
 
 
 def _once(text: str, form: str, dice: random.Random) -> str:
     if dice.random() < 0.2:
         return _mild(text, dice)
-    ways: list[Callable[[str, random.Random], str]] = [_cut, _token, _double, _move, _nest, _number, _word]
+    mutators: list[Callable[[str, random.Random], str]] = [
+        _cut,
+        _token,
+        _double,
+        _move,
+        _nest,
+        _number,
+        _word,
+    ]
     if form in ("yaml", "block", "json", "jsonl") and dice.random() < 0.6:
         return _structure(text, form, dice)
     if form == "xml" and dice.random() < 0.6:
         return dice.choice((_attribute, _element, _rename, _nest_xml))(text, dice)
-    return dice.choice(ways)(text, dice)
+    return dice.choice(mutators)(text, dice)
 
 
 def _structure(text: str, form: str, dice: random.Random) -> str:
-    """Changes one place of the tree: another value, another key, doubled, taken out, nested, moved."""
+    """Replace, delete, nest or duplicate one value in the parsed document."""
     try:
         first, _, rest = text.partition("\n") if form == "jsonl" else (text, "", "")
         tree = copy.deepcopy(_tree(first, form))
     except Exception:
         return _token(text, dice)
-    found = list(places(tree))
-    if not found:
+    slots = list(places(tree))
+    if not slots:
         return _token(text, dice)
-    holder, key = dice.choice(found)
-    way = dice.randrange(8)
-    other, other_key = dice.choice(found)
-    if way <= 2:
-        holder[key] = copy.deepcopy(dice.choice(STRANGE))
-    elif way == 3:
-        holder[key] = copy.deepcopy(other[other_key])
-    elif way == 4:
-        del holder[key]
-    elif way == 5:
-        value = holder[key]
+    container, key = dice.choice(slots)
+    mutation = dice.randrange(8)
+    other, other_key = dice.choice(slots)
+    if mutation <= 2:
+        container[key] = copy.deepcopy(dice.choice(STRANGE))
+    elif mutation == 3:
+        container[key] = copy.deepcopy(other[other_key])
+    elif mutation == 4:
+        del container[key]
+    elif mutation == 5:
+        value = container[key]
         for _ in range(dice.choice((1, 3, 120, 200 if form in ("yaml", "block") else 2_000))):
             value = [value] if dice.random() < 0.5 else {"a": value}
-        holder[key] = value
-    elif isinstance(holder, list):
-        holder.extend(copy.deepcopy(holder[key]) for _ in range(dice.choice((1, 2, 50))))
+        container[key] = value
+    elif isinstance(container, list):
+        container.extend(copy.deepcopy(container[key]) for _ in range(dice.choice((1, 2, 50))))
     else:
-        holder[dice.choice(("x" * 3_000, "", "name", "at", "<<", str(key) + "s", "é", "null"))] = holder[key]
+        container[dice.choice(("x" * 3_000, "", "name", "at", "<<", str(key) + "s", "é", "null"))] = (
+            container[key]
+        )
     try:
-        if form == "block":  # some readers know a file by how its lines begin
+        if form == "block":  # some importers detect a format by its line prefixes
             return str(yaml.safe_dump(tree, sort_keys=False, allow_unicode=True))
-        told = json.dumps(tree, indent=dice.choice((None, 1)), ensure_ascii=False)
+        serialized = json.dumps(tree, indent=dice.choice((None, 1)), ensure_ascii=False)
     except (RecursionError, TypeError, ValueError):
         return _nest(text, dice)
-    return told + (f"\n{rest}" if form == "jsonl" else "")
+    return serialized + (f"\n{rest}" if form == "jsonl" else "")
 
 
 @lru_cache(maxsize=64)
@@ -113,13 +122,17 @@ def _tree(text: str, form: str) -> Any:
 
 
 def places(tree: Any) -> Any:
-    waiting = [tree]
-    while waiting:
-        node = waiting.pop()
-        for key in node if isinstance(node, dict) else range(len(node)) if isinstance(node, list) else ():
+    """Yield the container and key of every nested value."""
+    pending = [tree]
+    while pending:
+        node = pending.pop()
+        if not isinstance(node, (dict, list)):
+            continue
+        keys = node if isinstance(node, dict) else range(len(node))
+        for key in keys:
             yield node, key
             if isinstance(node[key], (dict, list)):
-                waiting.append(node[key])
+                pending.append(node[key])
 
 
 def _cut(text: str, dice: random.Random) -> str:
@@ -158,10 +171,10 @@ def _nest(text: str, dice: random.Random) -> str:
 
 
 def _number(text: str, dice: random.Random) -> str:
-    found = list(re.finditer(r"-?\d+(?:\.\d+)?", text))
-    if not found:
+    matches = list(re.finditer(r"-?\d+(?:\.\d+)?", text))
+    if not matches:
         return _token(text, dice)
-    one = dice.choice(found)
+    match = dice.choice(matches)
     value = dice.choice(
         (
             "-1",
@@ -177,39 +190,41 @@ def _number(text: str, dice: random.Random) -> str:
             "9" * 5_000,
         )
     )
-    return text[: one.start()] + value + text[one.end() :]
+    return text[: match.start()] + value + text[match.end() :]
 
 
 def _mild(text: str, dice: random.Random) -> str:
-    """Another number of the same kind, or another word of the document: much of it can be meant."""
-    found = list(re.finditer(r"(?<![\w.])\d+(?:\.\d+)?", text))
-    if not found:
+    """Rescale a number or swap a word, which often leaves the document valid."""
+    matches = list(re.finditer(r"(?<![\w.])\d+(?:\.\d+)?", text))
+    if not matches:
         return _word(text, dice)
-    one = dice.choice(found)
-    value = float(one[0])
-    told = dice.choice(
-        (f"{value * 10:.12g}", f"{value + 1:.12g}", f"{value / 2:.12g}", f"{value * 1e6:.12g}", one[0] * 2)
+    match = dice.choice(matches)
+    value = float(match[0])
+    replacement = dice.choice(
+        (f"{value * 10:.12g}", f"{value + 1:.12g}", f"{value / 2:.12g}", f"{value * 1e6:.12g}", match[0] * 2)
     )
-    return text[: one.start()] + told + text[one.end() :]
+    return text[: match.start()] + replacement + text[match.end() :]
 
 
 def _word(text: str, dice: random.Random) -> str:
-    found = list(re.finditer(r"[A-Za-z][\w-]+", text))
-    if len(found) < 2:
+    matches = list(re.finditer(r"[A-Za-z][\w-]+", text))
+    if len(matches) < 2:
         return _token(text, dice)
-    one = dice.choice(found)
-    other = dice.choice(found)
+    match = dice.choice(matches)
+    other = dice.choice(matches)
     return (
-        text[: one.start()] + dice.choice((other[0], other[0], "x" * 5_000, "[/b]", "%n")) + text[one.end() :]
+        text[: match.start()]
+        + dice.choice((other[0], other[0], "x" * 5_000, "[/b]", "%n"))
+        + text[match.end() :]
     )
 
 
 def _attribute(text: str, dice: random.Random) -> str:
-    found = list(re.finditer(r'"[^"]*"', text))
-    if not found:
+    matches = list(re.finditer(r'"[^"]*"', text))
+    if not matches:
         return _token(text, dice)
-    one = dice.choice(found)
-    other = dice.choice(found)
+    match = dice.choice(matches)
+    other = dice.choice(matches)
     value = dice.choice(
         (
             "",
@@ -225,27 +240,27 @@ def _attribute(text: str, dice: random.Random) -> str:
             other[0].strip('"'),
         )
     )
-    return f'{text[: one.start()]}"{value}"{text[one.end() :]}'
+    return f'{text[: match.start()]}"{value}"{text[match.end() :]}'
 
 
 def _element(text: str, dice: random.Random) -> str:
-    """Takes an element without content out, or puts it somewhere else as well."""
-    found = list(re.finditer(r"<[\w-]+[^<>]*/>|<(\w[\w-]*)[^<>]*>[^<>]*</\1>", text))
-    if not found:
+    """Delete a leaf XML element or copy it elsewhere."""
+    matches = list(re.finditer(r"<[\w-]+[^<>]*/>|<(\w[\w-]*)[^<>]*>[^<>]*</\1>", text))
+    if not matches:
         return _token(text, dice)
-    one = dice.choice(found)
-    other = dice.choice(found)
+    match = dice.choice(matches)
+    other = dice.choice(matches)
     if dice.random() < 0.3:
-        return text[: one.start()] + text[one.end() :]
-    return text[: other.start()] + one[0] * dice.choice((1, 1, 2, 500)) + text[other.start() :]
+        return text[: match.start()] + text[match.end() :]
+    return text[: other.start()] + match[0] * dice.choice((1, 1, 2, 500)) + text[other.start() :]
 
 
 def _rename(text: str, dice: random.Random) -> str:
     names = sorted(set(re.findall(r"<([\w-]+)", text)))
     if len(names) < 2:
         return _token(text, dice)
-    one, other = dice.sample(names, 2)
-    return re.sub(rf"(</?){one}\b", rf"\g<1>{other}", text, count=dice.choice((1, 2, 0)))
+    old_tag, new_tag = dice.sample(names, 2)
+    return re.sub(rf"(</?){old_tag}\b", rf"\g<1>{new_tag}", text, count=dice.choice((1, 2, 0)))
 
 
 def _nest_xml(text: str, dice: random.Random) -> str:

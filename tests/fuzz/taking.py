@@ -1,4 +1,4 @@
-"""What the commands do with a file of each format, in this process: read it, and go on with what was read."""
+"""Fuzz targets that load and use a file of each format in-process, as the CLI would."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ INCIDENT_FORMS = {".json": "json", ".jsonl": "jsonl", ".yaml": "yaml", ".md": "t
 
 
 def take(kind: str, path: Path) -> None:
-    """Takes a file (of an incident: its folder) the way that commands take it; a refusal is a MeshlabError."""
+    """Process a file or incident folder silently. Invalid input should raise `MeshlabError`."""
     with redirect_stdout(io.StringIO()), redirect_stderr(io.StringIO()):
         _TAKEN[kind](path)
 
@@ -81,11 +81,11 @@ def _incident(folder: Path) -> None:
     from meshlab.parameters.calibration.histories import check_histories, learn_histories
     from meshlab.parameters.table import Parameters
 
-    found = Incident.load(folder)
-    found.timeline.to_frame()
-    evidence = gather([str(folder)], found.topology)
+    incident = Incident.load(folder)
+    incident.timeline.to_frame()
+    evidence = gather([str(folder)], incident.topology)
     check_histories(evidence.histories)
-    list(learn_histories(evidence.histories, found.topology, Parameters.defaults()))
+    list(learn_histories(evidence.histories, incident.topology, Parameters.defaults()))
 
 
 def _target(path: Path) -> None:
@@ -93,7 +93,7 @@ def _target(path: Path) -> None:
 
     target = Target.named(str(path))
     for address in ("10.20.1.11", "10.255.255.255", "192.0.2.1", "fd00::1", "host.example"):
-        with suppress(NoTarget):  # an embedded cluster leads nowhere beyond this machine
+        with suppress(NoTarget):  # an emulated target has no route beyond this machine
             target.dial(address)
     target.cluster_directory("small")
 

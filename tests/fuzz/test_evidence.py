@@ -1,4 +1,4 @@
-"""No line ends the reading of evidence, however spoiled it is; `evidence.py` tries much more of it."""
+"""Tests that malformed log lines never abort ingestion. `evidence.py` fuzzes this at scale."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_a_spoiled_file_of_each_reader_is_read() -> None:
 )
 def test_a_number_that_cannot_be_costs_no_other_line_its_time(line: str, tmp_path: Path) -> None:
     (tmp_path / "etcd.log").write_text(f"{json.dumps(SOUND)}\n" + f"{line}\n" * 3)
-    known = gather([tmp_path / "etcd.log"], tmp_path / "incident").known
-    assert "2026-02" < known["from"] <= known["to"] < "2026-04"
-    (first,) = (one for one in events(tmp_path / "incident") if one["line"] == 1)
+    summary = gather([tmp_path / "etcd.log"], tmp_path / "incident").known
+    assert "2026-02" < summary["from"] <= summary["to"] < "2026-04"
+    (first,) = (event for event in events(tmp_path / "incident") if event["line"] == 1)
     assert "2026-03-04T10:26:20" < first["from"] <= first["to"] < "2026-03-04T10:26:25"

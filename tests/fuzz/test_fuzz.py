@@ -1,6 +1,6 @@
-"""Whatever is done to a file, the answer is an answer or a word of what is wrong: no traceback, no hang, no gigabyte.
+"""Tests that mutated input yields a result or a clear error, within time and memory limits.
 
-The fuzzer at large is `make fuzz`; a case that it found is tried again with ``fuzz.py --kind KIND --case NUMBER``.
+`make fuzz` runs many more cases. Reproduce one with ``fuzz.py --kind KIND --case NUMBER``.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from watched import KINDS, MEMORY, Case, Watched
 
 MUTATIONS = 500
 OURS = tuple(kind for kind in KINDS if kind not in SOUND)
-"""The formats of our own; `make fuzz` spoils those of other programs as well."""
+"""`make fuzz` also covers the third-party formats."""
 EACH = -(-MUTATIONS // len(OURS))
 
 
@@ -41,9 +41,9 @@ def test_a_spoiled_file_is_answered_or_refused_in_words(kind: str, watched: Watc
     )
     @given(st.integers(0, 2**32))
     def run(seed: int) -> None:
-        found = watched.outcome(Case(kind, seed))
-        assert found.sound, f"--kind {kind} --case {seed}: {found.what}\n{found.text}"
-        assert found.memory < MEMORY
+        outcome = watched.outcome(Case(kind, seed))
+        assert outcome.sound, f"--kind {kind} --case {seed}: {outcome.what}\n{outcome.text}"
+        assert outcome.memory < MEMORY
 
     run()
 

@@ -1,4 +1,4 @@
-"""No nonsense is accepted without a word: each kind of it, put in every place where it fits, is refused or found."""
+"""Tests that each kind of invalid value is rejected or flagged wherever it can occur."""
 
 from __future__ import annotations
 
@@ -23,7 +23,6 @@ from meshlab.simulate import load_scenario
 
 QUANTITY = re.compile(r"\d[\d.]*\s*(?:ms|s|m|h|GiB|Gbps|%|/y)")
 FREE = {"reason", "source", "image"}
-"""Keys whose texts mean nothing to the program."""
 
 
 def tree(text: str) -> Any:
@@ -31,14 +30,14 @@ def tree(text: str) -> Any:
 
 
 def everywhere(text: str, fits: Any, other: Any) -> Iterator[tuple[str, str]]:
-    """Gives the document with one value that `fits` replaced by `other(value)`, once for each such value."""
-    sound = tree(text)
-    for number, (holder, key) in enumerate(places(sound)):
-        if key not in FREE and fits(key, holder[key]):
-            whole = copy.deepcopy(sound)
-            spot, at = list(places(whole))[number]
-            spot[at] = other(spot[at])
-            yield f"{key}: {holder[key]!r}", json.dumps(whole)
+    """For each matching value, yield its location and the document with that value replaced."""
+    valid = tree(text)
+    for number, (container, key) in enumerate(places(valid)):
+        if key not in FREE and fits(key, container[key]):
+            mutated = copy.deepcopy(valid)
+            target, target_key = list(places(mutated))[number]
+            target[target_key] = other(target[target_key])
+            yield f"{key}: {container[key]!r}", json.dumps(mutated)
 
 
 def is_quantity(_: object, value: object) -> bool:
@@ -76,17 +75,17 @@ SPECS = {
 
 @pytest.mark.parametrize("kind", SPECS)
 def test_nonsense_in_a_spec_is_refused_wherever_it_stands(kind: str) -> None:
-    fits, other = SPECS[kind]
-    tried = list(everywhere(SMALL_SPEC, fits, other))
-    assert tried
+    matches, replace = SPECS[kind]
+    variants = list(everywhere(SMALL_SPEC, matches, replace))
+    assert variants
     accepted = []
-    for place, text in tried:
+    for location, text in variants:
         try:
             parse(text)
         except InputError as error:
             assert all(problem.line for problem in error.problems)
         else:
-            accepted.append(place)
+            accepted.append(location)
     assert not accepted
 
 
@@ -123,10 +122,10 @@ SCENARIOS = {
 
 @pytest.mark.parametrize("kind", SCENARIOS)
 def test_nonsense_in_a_scenario_is_refused(kind: str, tmp_path: Path, cluster: Topology) -> None:
-    sound, spoiled = SCENARIOS[kind]
-    assert sound in SCENARIO
+    valid, invalid = SCENARIOS[kind]
+    assert valid in SCENARIO
     file = tmp_path / "scenario.yaml"
-    file.write_text(SCENARIO.replace(sound, spoiled, 1), encoding="utf-8")
+    file.write_text(SCENARIO.replace(valid, invalid, 1), encoding="utf-8")
     with pytest.raises(InputError):
         load_scenario(file, cluster)
 
@@ -149,10 +148,10 @@ TREES = {
 
 @pytest.mark.parametrize("kind", TREES)
 def test_nonsense_in_a_fault_tree_is_refused(kind: str, tmp_path: Path) -> None:
-    sound, spoiled = TREES[kind]
-    assert sound in OPEN_PSA
+    valid, invalid = TREES[kind]
+    assert valid in OPEN_PSA
     file = tmp_path / "tree.xml"
-    file.write_text(OPEN_PSA.replace(sound, spoiled, 1), encoding="utf-8")
+    file.write_text(OPEN_PSA.replace(valid, invalid, 1), encoding="utf-8")
     with pytest.raises(InputError):
         read_open_psa(file)
 

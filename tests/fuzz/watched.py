@@ -1,4 +1,4 @@
-"""A process that takes spoiled files one after the other, and one beside it that looks at its time and memory."""
+"""Run fuzz cases in a child process with time and memory limits."""
 
 from __future__ import annotations
 
@@ -22,42 +22,42 @@ from taking import FORMS, INCIDENT_FORMS, NAMES, take
 from meshlab.gc_tuning import look_seldom
 
 HANG_S = 10.0
-"""Seconds of processor time after which a file hangs its reader."""
+"""CPU time after which a case counts as a hang."""
 BLOCKED_S = 300.0
-"""Seconds of waiting, on a machine however busy, after which it does so too."""
+"""Wall time after which a case counts as a hang, even on a busy machine."""
 MEMORY = 2**30
 KINDS = tuple(sorted(documents()))
 
 
 @dataclass(frozen=True)
 class Case:
-    """One spoiled file: the format, and the seed that everything else of it follows from."""
+    """A mutated input, fully determined by its format and seed."""
 
     kind: str
     seed: int
 
     def lay_out(self, folder: Path) -> Path:
-        """Writes the file into a folder, and gives what the command would be given."""
-        dice = random.Random(f"{self.kind}:{self.seed}")
-        document = dice.choice(documents()[self.kind])
+        """Write the input into a folder and return the path to pass to the fuzz target."""
+        rng = random.Random(f"{self.kind}:{self.seed}")
+        document = rng.choice(documents()[self.kind])
         if self.kind != "incident":
             path = folder / NAMES.get(self.kind, "file.yaml")
-            data = spoiled(document, FORMS[self.kind], dice)
+            data = spoiled(document, FORMS[self.kind], rng)
             if path.suffix == ".zip":
-                data = with_other_bytes(archived(data), dice.choice((0, 0, 3)), dice)
+                data = with_other_bytes(archived(data), rng.choice((0, 0, 3)), rng)
             path.write_bytes(data)
             return path
         for name, text in incident().items():
             data = text.encode()
             if name == document:
-                data = spoiled(text, INCIDENT_FORMS[Path(name).suffix], dice)
+                data = spoiled(text, INCIDENT_FORMS[Path(name).suffix], rng)
             (folder / name).write_bytes(data)
         return folder
 
 
 @dataclass(frozen=True)
 class Outcome:
-    """What came of a case: ``answered``, ``refused``, ``traceback``, ``hang`` or ``memory``; CPU seconds, bytes."""
+    """A case's resource use and status: ``answered``, ``refused``, ``traceback``, ``hang`` or ``memory``."""
 
     what: str
     text: str
@@ -70,7 +70,7 @@ class Outcome:
 
 
 class Watched:
-    """The process; it is made anew after a hang."""
+    """A monitored child process, restarted after a hang or crash."""
 
     def __init__(self) -> None:
         self.folder = Path(tempfile.mkdtemp(prefix="meshlab-fuzz-"))
@@ -84,29 +84,28 @@ class Watched:
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def outcome(self, case: Case) -> Outcome:
-        """Gives what came of a case."""
         shutil.rmtree(self.folder, ignore_errors=True)
         self.folder.mkdir()
         path = case.lay_out(self.folder)
         process = psutil.Process(self._process.pid or 0)
         began = time.monotonic()
-        used = self._used(process)
+        cpu_start_s = self._used(process)
         before = process.memory_info().rss
         peak = before
         self._pipe.send((case.kind, path))
         try:
             while not self._pipe.poll(0.05):
                 peak = max(peak, process.memory_info().rss)
-                if self._used(process) - used > HANG_S or time.monotonic() - began > BLOCKED_S:
+                if self._used(process) - cpu_start_s > HANG_S or time.monotonic() - began > BLOCKED_S:
                     self._end()
                     self._start()
                     return Outcome("hang", "no answer", HANG_S, peak - before)
-            what, text = self._pipe.recv()
+            status, text = self._pipe.recv()
         except (EOFError, psutil.Error):
             self._end()
             self._start()
             return Outcome("traceback", "the process ended")
-        return Outcome(what, text, self._used(process) - used, max(0, peak - before))
+        return Outcome(status, text, self._used(process) - cpu_start_s, max(0, peak - before))
 
     @staticmethod
     def _used(process: psutil.Process) -> float:
@@ -115,11 +114,11 @@ class Watched:
 
     def _start(self) -> None:
         context = multiprocessing.get_context("spawn")
-        self._pipe, theirs = context.Pipe()
-        self._process = context.Process(target=_serve, args=(theirs,), daemon=True)
+        self._pipe, child_pipe = context.Pipe()
+        self._process = context.Process(target=_serve, args=(child_pipe,), daemon=True)
         self._process.start()
-        theirs.close()
-        self._pipe.recv()  # ready: everything is imported, and the memory that this takes is not counted
+        child_pipe.close()
+        self._pipe.recv()  # wait for the warm-up, so that import memory is not counted
 
     def _end(self) -> None:
         self._process.kill()
@@ -144,7 +143,7 @@ def _serve(pipe: Connection) -> None:
 
 
 def _warm(kind: str, folder: Path) -> None:
-    """Takes the sound document, so that imports and machine code are there; it must be accepted."""
+    """Process a valid document to trigger imports and JIT compilation."""
     path = folder / kind / NAMES.get(kind, "file.yaml") if kind != "incident" else folder / kind
     path.parent.mkdir(exist_ok=True)
     if kind == "incident":

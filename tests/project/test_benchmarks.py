@@ -1,4 +1,4 @@
-"""Every benchmark runs, small, and gives rows of the table; the runner makes one table of them."""
+"""Smoke tests for the benchmarks and their summary table."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ import pytest
 ROOT = Path(__file__).parents[2]
 FOLDER = ROOT / "benchmarks"
 NAMES = sorted(path.stem for path in FOLDER.glob("*.py") if path.stem not in ("__main__", "common"))
-# Kernels are compiled at their first use, on a busy machine for minutes.
+# Kernels compile on first use, which can take minutes on a busy machine.
 pytestmark = [pytest.mark.timeout(900), pytest.mark.long]
 
 
 @pytest.fixture
 def runner(monkeypatch: pytest.MonkeyPatch) -> ModuleType:
-    """Gives the program that runs all benchmarks, as a module."""
+    """The benchmark runner, imported as a module."""
     monkeypatch.syspath_prepend(FOLDER)
     spec = importlib.util.spec_from_file_location("benchmarks_runner", FOLDER / "__main__.py")
     assert spec is not None and spec.loader is not None
@@ -31,9 +31,9 @@ def runner(monkeypatch: pytest.MonkeyPatch) -> ModuleType:
 
 
 def run(*words: str) -> str:
-    done = subprocess.run([sys.executable, *words], cwd=ROOT, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stderr[-2000:]
-    return done.stdout
+    result = subprocess.run([sys.executable, *words], cwd=ROOT, capture_output=True, text=True, check=False)
+    assert result.returncode == 0, result.stderr[-2000:]
+    return result.stdout
 
 
 @pytest.mark.parametrize("name", NAMES)
@@ -55,8 +55,8 @@ def test_a_benchmark_says_what_came_out_and_gives_rows(name: str, runner: Module
 
 
 def test_all_benchmarks_end_in_one_table_with_the_machine_its_load_and_the_date() -> None:
-    said = run("benchmarks", "startup", "--small")
-    above, table, below = said.strip().split("\n\n")
+    output = run("benchmarks", "startup", "--small")
+    above, table, below = output.strip().split("\n\n")
     assert above.startswith("== startup\n{")
     assert table.split()[:7] == ["what", "ours", "theirs", "ratio", "unit", "threads", "note"]
     assert "import meshlab" in table

@@ -1,4 +1,4 @@
-"""Beside spinning processes: they are there while the command runs, and gone with it, however it ends."""
+"""Tests that scripts/busy.py generates CPU load and always cleans up its processes."""
 
 from __future__ import annotations
 
@@ -25,17 +25,17 @@ def spinners(of: int) -> list[psutil.Process]:
 
 def test_a_commands_end_is_its_exit_code_and_the_load_is_said() -> None:
     code = f"import psutil; n = len(psutil.Process({os.getpid()}).children(recursive=True)); print('seen', n); exit(3)"
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, str(SCRIPT), sys.executable, "-c", code],
         capture_output=True,
         text=True,
         check=False,
         timeout=PATIENCE_S,
     )
-    assert done.returncode == 3, done.stderr
-    assert re.search(rf"^beside {NUMBER} spinning processes on \d+ processors$", done.stdout, re.MULTILINE)
-    assert int(re.search(r"seen (\d+)", done.stdout)[1]) >= NUMBER + 2
-    assert re.search(rf"load over .*; {NUMBER} of {NUMBER} were spinning to the end", done.stdout)
+    assert result.returncode == 3, result.stderr
+    assert re.search(rf"^beside {NUMBER} spinning processes on \d+ processors$", result.stdout, re.MULTILINE)
+    assert int(re.search(r"seen (\d+)", result.stdout)[1]) >= NUMBER + 2
+    assert re.search(rf"load over .*; {NUMBER} of {NUMBER} were spinning to the end", result.stdout)
 
 
 @pytest.mark.parametrize("how", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
@@ -53,7 +53,7 @@ def test_the_spinning_processes_end_however_the_script_ends(how: signal.Signals)
         busy.send_signal(how)
         if how is signal.SIGKILL:
             for other in others:
-                other.kill()  # as a terminal or a session's end would
+                other.kill()  # as closing the terminal would
         assert busy.wait(PATIENCE_S) != 0
         until(lambda: not any(map(alive, started)), "the spinning processes to end")
 

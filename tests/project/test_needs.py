@@ -1,4 +1,4 @@
-"""What tests are skipped for: one list in the code, the same for readers, counted at the end of a run."""
+"""Tests that skip reasons come from `NEEDS`, are documented, and are summarized after a run."""
 
 from __future__ import annotations
 
@@ -22,32 +22,35 @@ def calls(tree: ast.AST) -> list[tuple[str, ast.Call]]:
 
 
 def reasons_of_their_own(tree: ast.AST) -> list[str]:
-    """Calls that skip a test for a reason that is not of the list."""
-    found = []
+    """Return the skip calls whose reason does not come from `NEEDS`."""
+    violations = []
     for name, call in calls(tree):
-        reason = next((word.value for word in call.keywords if word.arg == "reason"), None)
-        ours = isinstance(reason, ast.Call) and ast.unparse(reason.func) in ("lacking", "needs.lacking")
-        if name in SKIPPING and not (name == "pytest.mark.skipif" and ours):
-            found.append(f"line {call.lineno}: {ast.unparse(call)}")
-    return found
+        reason = next((argument.value for argument in call.keywords if argument.arg == "reason"), None)
+        is_registered = isinstance(reason, ast.Call) and ast.unparse(reason.func) in (
+            "lacking",
+            "needs.lacking",
+        )
+        if name in SKIPPING and not (name == "pytest.mark.skipif" and is_registered):
+            violations.append(f"line {call.lineno}: {ast.unparse(call)}")
+    return violations
 
 
 def names_asked_for(tree: ast.AST) -> set[str]:
-    place = {"lacking": 0, "needs.lacking": 0, "needs.skip": 0, "needs.package": 1}
-    given = [call.args[place[name]] for name, call in calls(tree) if name in place]
-    return {str(word.value) for word in given if isinstance(word, ast.Constant)}
+    argument_index = {"lacking": 0, "needs.lacking": 0, "needs.skip": 0, "needs.package": 1}
+    arguments = [call.args[argument_index[name]] for name, call in calls(tree) if name in argument_index]
+    return {str(argument.value) for argument in arguments if isinstance(argument, ast.Constant)}
 
 
 @pytest.mark.long
 def test_every_reason_for_skipping_is_of_the_list_and_all_of_the_list_is_asked_for() -> None:
-    asked: set[str] = set()
+    used: set[str] = set()
     for path in sorted(TESTS.rglob("*.py")):
         if path.name in ("needs.py", Path(__file__).name):
             continue
         tree = ast.parse(path.read_text(encoding="utf-8"))
         assert reasons_of_their_own(tree) == [], path
-        asked |= names_asked_for(tree)
-    assert asked == NEEDS.keys()
+        used |= names_asked_for(tree)
+    assert used == NEEDS.keys()
 
 
 def test_a_reason_that_is_not_of_the_list_is_found() -> None:
@@ -61,8 +64,8 @@ def test_the_page_for_contributors_has_the_list_with_how_to_get_each() -> None:
     rows = dict(re.findall(r"^\| ([^|]+?) \| [^|]+ \| ([^|]+?) \|$", table, re.MULTILINE))
     del rows["Dependency"], rows["---"]
     assert rows.keys() == NEEDS.keys()
-    for name, how in NEEDS.items():
-        assert how in rows[name].replace("`", ""), name
+    for name, install_hint in NEEDS.items():
+        assert install_hint in rows[name].replace("`", ""), name
 
 
 def test_the_skipped_are_counted_by_what_they_lack() -> None:
@@ -82,7 +85,7 @@ def test_the_line_comes_before_pytests_own_last_one_in_one_process_and_in_severa
     pytester.makepyfile(
         "from support import needs\ndef test_one(): needs.skip('SCRAM')\ndef test_two(): pass\n"
     )
-    for more in ((), ("-n", "2")):
-        lines = pytester.runpytest_subprocess("-q", "-p", "no:cacheprovider", *more).outlines
+    for options in ((), ("-n", "2")):
+        lines = pytester.runpytest_subprocess("-q", "-p", "no:cacheprovider", *options).outlines
         assert lines[-1].startswith("1 passed, 1 skipped"), lines
         assert "1 skipped: 1 for want of SCRAM (apt install scram)" in lines[-3:], lines

@@ -1,7 +1,8 @@
-"""Regular expressions mean the same in every Python that meshlab runs on.
+"""Check that regular expressions behave the same on every supported Python.
 
-Before 3.11.5, and so in Debian 12, a group that is repeated possessively keeps what its last, failed turn had taken:
-``(?:ab?c)*+`` matches all of ``aca`` (https://github.com/python/cpython/issues/106052). An atomic group gives it back.
+Before 3.11.5 (Debian 12), a possessively repeated group consumes the text of its last, failed iteration:
+``(?:ab?c)*+`` matches all of ``aca`` (https://github.com/python/cpython/issues/106052). Atomic groups are
+unaffected.
 """
 
 from __future__ import annotations
@@ -14,23 +15,23 @@ import pytest
 
 SOURCES = Path(__file__).parents[2] / "src" / "meshlab"
 _POSSESSIVE = re.compile(r"(?:\)|\{[A-Za-z_]\w*\})(?:[*+?]|\{[\d,]+\})\+")
-"""The end of a group, or a part that is put in, and what repeats it."""
+"""A closing parenthesis or f-string field, followed by a possessive quantifier."""
 _PART = re.compile(rf"\\.|\[\^?\]?(?:\\.|[^\]\\])*\]|{_POSSESSIVE.pattern}|[()]")
 
 
 def not_atomic(line: str) -> Iterator[int]:
-    """Gives where the groups of a line begin that are repeated possessively and are not atomic."""
+    """Yield the offsets of possessively repeated groups that are not atomic."""
     if not _POSSESSIVE.search(line):
         return
     opened = []
-    for part in _PART.finditer(line):
-        if part[0] == "(":
-            opened.append(part.start())
-        elif part[0][0] == "{":
-            yield part.start()
-        elif part[0][0] == ")":
+    for token in _PART.finditer(line):
+        if token[0] == "(":
+            opened.append(token.start())
+        elif token[0][0] == "{":
+            yield token.start()
+        elif token[0][0] == ")":
             begin = opened.pop() if opened else 0
-            if len(part[0]) > 1 and not line.startswith("(?>", begin):
+            if len(token[0]) > 1 and not line.startswith("(?>", begin):
                 yield begin
 
 

@@ -1,4 +1,4 @@
-"""The walls of the house: what scripts/rooms.py reads from the imports, and that it would see a broken wall."""
+"""Check that meshlab has no import cycles, and that scripts/import_graph.py detects them."""
 
 from __future__ import annotations
 
@@ -35,8 +35,10 @@ def test_no_folders_side_by_side_import_each_other(rooms: ModuleType, imports: d
     folders = {
         name.rpartition(".")[0] for name, path in rooms.modules().items() if path.name != "__init__.py"
     }
-    wrong = {room: rooms.circles(rooms.inside(room, imports)) for room in sorted(folders)}
-    assert {room: found for room, found in wrong.items() if found} == {}
+    cycles_by_package = {
+        package: rooms.circles(rooms.inside(package, imports)) for package in sorted(folders)
+    }
+    assert {package: cycles for package, cycles in cycles_by_package.items() if cycles} == {}
 
 
 def test_a_circle_is_seen_however_long(rooms: ModuleType) -> None:

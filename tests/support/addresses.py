@@ -1,6 +1,6 @@
-"""Cluster addresses that this test process alone uses, so that tests side by side never meet on a loopback address.
+"""Reserve address ranges per test process, so that parallel tests never share a loopback address.
 
-Only the notebooks' cluster stays where the reference spec has it; one test file brings that one up.
+Only the notebooks' cluster, which a single test file starts, uses the reference spec's addresses.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _LOCK_PORT = 1999
 
 @functools.cache
 def _first() -> int:
-    """Second octet where the ten networks of this process begin; a bound socket keeps others out until it ends."""
+    """Reserve ten networks and return the lowest second octet. A bound socket locks them until exit."""
     for first in range(_SECOND_OCTETS.start, _SECOND_OCTETS.stop, _EACH):
         lock = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
         try:
@@ -26,24 +26,25 @@ def _first() -> int:
             lock.close()
             if error.errno == errno.EADDRINUSE:
                 continue
-            return first  # no such loopback address on this system: nothing to keep apart
+            return first  # this system lacks these loopback addresses, so they cannot conflict
         atexit.register(lock.close)
         return first
     raise RuntimeError("nine test processes have addresses on this machine; wait until one of them has ended")
 
 
 def network(number: int) -> str:
-    """First two octets of one of this process's ten networks; who uses which:
+    """Return the first two octets of one of this process's ten networks.
 
-    0 fabric, etcd, pods, vault, chains (a third octet each); 1 machines; 2 machines whose logs are read;
-    3 kubernetes; 4 the door to its API; 5 up and down; 6, 7 and 8 the whole road; 9 behind an SSH host.
+    They are assigned as follows: 0 fabric, etcd, pods, Vault and chains (one third octet each); 1 machines; 2
+    log collection; 3 Kubernetes; 4 the Kubernetes client; 5 emulator lifecycle; 6 to 8 end-to-end tests; 9 SSH
+    bastion.
     """
     assert 0 <= number < _EACH
     return f"10.{_first() + number}"
 
 
 def dialled(network: str) -> str:
-    """The loopback addresses at which a network is served, as its first two octets.
+    """Return the two-octet loopback prefix that serves a network.
 
     Examples
     --------

@@ -1,4 +1,4 @@
-"""Another user of this machine, as far as a test may play one: a program of uid 65534 that has nothing of ours."""
+"""Run code as the unprivileged user `nobody` (uid 65534), to test isolation between local users."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ assert os.getuid() == os.geteuid() == {NOBODY}
 
 
 def as_nobody(code: str, *arguments: str) -> str:
-    """Runs Python code as another user, who has no rights here (nor to our Python: it is loaded first); its output."""
+    """Run Python code as `nobody` and return its output. Python loads first, since `nobody` may lack access to it."""
     argv = [sys.executable, "-I", "-S", "-c", BECOME + code, *arguments]
-    done = subprocess.run(argv, cwd="/", env={}, capture_output=True, text=True, timeout=60, check=False)
-    return done.stdout + done.stderr
+    result = subprocess.run(argv, cwd="/", env={}, capture_output=True, text=True, timeout=60, check=False)
+    return result.stdout + result.stderr
 
 
 ASK = """
@@ -43,5 +43,5 @@ except OSError as error:
 
 
 def answer_to_nobody(host: str, port: int, first: str = "GET / HTTP/1.0\\r\\n\\r\\n") -> str:
-    """Whether another user's program is answered at an address: "answered", or how it was refused."""
+    """Send a request as `nobody`. Return "answered", "hung up" or the name of the error."""
     return as_nobody(ASK, host, str(port), first.replace("\\r\\n", "\r\n")).strip()

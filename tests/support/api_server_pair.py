@@ -1,4 +1,4 @@
-"""Helpers that test_oracle.py shares with other tests."""
+"""A fixture for comparing the emulated API server with a real kube-apiserver."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from meshlab.emulate.processes.processes import ProcessTable
 
 @pytest.fixture(scope="module")
 def both(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Lab, Lab]]:
-    """Our server, and a lab whose kubeconfig leads to the real one; both without nodes."""
+    """Two labs without nodes: one with the emulated API server and one with the real server."""
     with (
-        Lab(tmp_path_factory.mktemp("ours") / "c", nodes=()) as ours,
+        Lab(tmp_path_factory.mktemp("ours") / "c", nodes=()) as emulated,
         Lab(tmp_path_factory.mktemp("real") / "c", nodes=()) as real,
     ):
         processes = real.run(_table(real.folder))
-        ours.stop_managers()
+        emulated.stop_managers()
         real.stop_managers()
         real.run(real.servers.pop().stop())
         pod = StaticPod(processes, "kube-apiserver", real.folder / "kube-apiserver")
@@ -32,10 +32,10 @@ def both(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Lab, Lab]]:
             real.run(process.wait_ready(), 70.0)
             real.servers.append(process)  # type: ignore[arg-type]
             (real.folder / "kubeconfig.json").write_text(json.dumps(real.kubeconfig()))
-            for lab in (ours, real):
+            for lab in (emulated, real):
                 for name in ("default", "kube-public"):
                     lab.try_kubectl("create", "serviceaccount", "default", "-n", name)
-            yield ours, real
+            yield emulated, real
         finally:
             real.servers.clear()
             real.run(process.stop())

@@ -1,4 +1,4 @@
-"""Two API servers on one storage in memory, for clients that run in the test's own thread."""
+"""Emulated API servers in a background thread, for tests of synchronous clients."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from support.clock import PATIENCE_S
 
 PATIENT = Timeouts(connect_s=PATIENCE_S, answer_s=PATIENCE_S, watch_silence_s=20.0)
 QUICK = Timeouts(connect_s=1.0, answer_s=3.0, watch_silence_s=20.0)
-"""For a server that is meant to be given up; on a busy machine any may be."""
+"""Use only where a timeout is expected. On a busy machine, even a healthy server can exceed these."""
 
 
 class Servers:
-    """Two API servers on one storage in memory, in a thread."""
+    """Two API servers that share in-memory storage."""
 
     def __init__(self) -> None:
         self.weather = Storm()
@@ -45,7 +45,7 @@ class Servers:
         return server
 
     def add(self, storage: MemoryStorage | None = None) -> str:
-        """One more server, which remembers nothing of what was before it; gives its URL."""
+        """Start another server, with no watch history, and return its URL."""
         self.servers.append(self.run(self._server(storage)))
         return self.urls()[-1]
 

@@ -1,4 +1,4 @@
-"""Helpers that test_collect_machines.py shares with other tests."""
+"""Bootstrap etcd on three emulated Talos nodes and wait for a leader."""
 
 from __future__ import annotations
 
@@ -21,16 +21,15 @@ async def founded(site: Cluster) -> None:
 
 
 async def led(site: Cluster, names: set[str], *, after: int = 0) -> tuple[str, int, dict[str, str]]:
-    """The machine that all members named follow, its term, and the machine of each member id as raft writes it.
+    """Wait until the members agree on a leader. Return its name, its term, and machine names by hex member id.
 
-    Members know a new leader before they tell its term, which they take from its first entry: ``after`` is a term
-    that must be over.
+    The term must exceed ``after``, because members report a new leader before its first entry updates their term.
     """
     async with asyncio.timeout(PATIENCE_S):
         while True:
-            told = {name: await site.hooks.clients[name].status() for name in sorted(names)}
-            ids = {status.member_id: name for name, status in told.items()}
-            leaders = {(status.leader, status.raft_term) for status in told.values()}
+            statuses = {name: await site.hooks.clients[name].status() for name in sorted(names)}
+            ids = {status.member_id: name for name, status in statuses.items()}
+            leaders = {(status.leader, status.raft_term) for status in statuses.values()}
             (leader, term), *others = leaders
             if not others and leader in ids and term > after:
                 return ids[leader], term, {f"{member:x}": name for member, name in ids.items()}

@@ -1,4 +1,4 @@
-"""Time as a test owns it: a clock that it moves by hand, and one patience for all that must be waited for."""
+"""A manually advanced clock, and polling with a shared timeout."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ import time
 from collections.abc import Callable
 
 PATIENCE_S = 300.0
-"""Deadline of whatever a test waits for. No verdict hangs on it: it only ends what would wait for ever."""
+"""The timeout for waits in tests. It only guards against hangs, and no assertion depends on it."""
 
 
 class HandClock:
-    """Seconds that only the test makes pass, for what is given a `clock` and a `sleep`; from any thread."""
+    """A clock that only the test advances, from any thread. Pass its methods as `clock` and `sleep`."""
 
     def __init__(self, start_s: float = 1000.0) -> None:
         self._now_s = start_s
@@ -20,11 +20,11 @@ class HandClock:
         return self._now_s
 
     def sleep(self, seconds: float) -> None:
-        """A `time.sleep` that takes no time: the clock is put forward instead."""
+        """Advance the clock instead of sleeping."""
         self._now_s += seconds
 
     async def wait(self, seconds: float) -> None:
-        """An `asyncio.sleep` that is over once the clock was moved so far."""
+        """Wait until the clock has been advanced by `seconds`."""
         due = self._now_s + seconds
         while True:
             await asyncio.sleep(0.002)
@@ -35,7 +35,7 @@ class HandClock:
 def until(
     holds: Callable[[], object], what: str, deadline_s: float = PATIENCE_S, *, pause_s: float = 0.01
 ) -> None:
-    """Polls until something holds; with a longer pause where somebody else's server is asked."""
+    """Poll until `condition` is true. Use a longer `pause_s` for third-party servers."""
     end = time.monotonic() + deadline_s
     while not holds():
         assert time.monotonic() < end, f"waited {deadline_s:g} s in vain for {what}"

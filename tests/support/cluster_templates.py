@@ -1,4 +1,4 @@
-"""Helpers that test_cluster_makers.py shares with other tests."""
+"""Sample Cluster API and topf templates for importer tests."""
 
 from __future__ import annotations
 

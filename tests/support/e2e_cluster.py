@@ -1,4 +1,4 @@
-"""The reference cluster for tests of the whole road, with addresses of its own; and runs that are begun and killed."""
+"""End-to-end test helpers: a reference cluster on private addresses, and runs with injected crashes."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from meshlab.provision.state.workspace import Workspace
 from support.addresses import network
 
 WHOLE_MATRIX = os.environ.get("MESHLAB_CRASHES") == "all"
-"""Whether kills are at all five moments around an effect, and in bad weather."""
+"""Whether to crash at all five points of each step, and also inject API faults."""
 MOMENTS = (
     "before-intent after-intent after-effect before-result after-result" if WHOLE_MATRIX else "after-effect"
 )
@@ -29,7 +29,7 @@ _MOVED = {f"10.{old}.": f"{network(new)}." for old, new in ((20, 6), (40, 7), (2
 
 
 def moved_reference(folder: Path) -> Topology:
-    """The reference cluster where no other embedded cluster on this machine is disturbed."""
+    """Return the reference cluster, readdressed to avoid other emulators on this machine."""
     text = data_file("reference.yaml").read_text()
     for old, new in _MOVED.items():
         text = text.replace(old, new)
@@ -39,20 +39,25 @@ def moved_reference(folder: Path) -> Topology:
 
 
 def start(plan: Plan, topology: Topology, target: Target) -> Attached:
-    """Approves a plan and begins its run, or joins it."""
+    """Approve a plan, then start or attach to its run."""
     with Journal(Workspace.of(target, plan.cluster).journal) as journal:
         approval = approve(plan, phrase(plan), journal) if plan.changes else None
     return start_or_attach(plan, topology, target, approval)
 
 
 def spare_the_waits(plan: Plan, marks: Path) -> int:
-    """Lets a step that only looks be killed once, where others are at each of the `MOMENTS`; gives how many less."""
-    once = "after-intent" if WHOLE_MATRIX else MOMENTS
-    looks = [step.id for step in plan if waits(step) or step.intent == "check"]
-    spared = [mark_of(marks, moment, step) for step in looks for moment in MOMENTS.split() if moment != once]
-    for mark in spared:
-        mark.touch()
-    return len(spared)
+    """Limit read-only steps to one crash each. Return the number of crashes skipped."""
+    only_point = "after-intent" if WHOLE_MATRIX else MOMENTS
+    read_only_steps = [step.id for step in plan if waits(step) or step.intent == "check"]
+    markers = [
+        mark_of(marks, crash_point, step)
+        for step in read_only_steps
+        for crash_point in MOMENTS.split()
+        if crash_point != only_point
+    ]
+    for marker in markers:
+        marker.touch()
+    return len(markers)
 
 
 def carried_through_kills(
@@ -63,14 +68,14 @@ def carried_through_kills(
     marks: Path,
     ask: Callable[[], Plan],
 ) -> Attached:
-    """Gives the same command again for as long as its runner dies, and each death is one that was asked for.
+    """Restart a run until it finishes, asserting that every crash was an injected one.
 
     Parameters
     ----------
-    ask
-        Gives the plan, as the command would after each death.
     marks
-        Where a runner leaves a file before it kills itself.
+        The folder in which a runner leaves a marker before killing itself.
+    replan
+        Returns the plan, as the command would after each crash.
     """
     with Journal(Workspace.of(target, plan.cluster).journal) as journal:
         approval = approve(plan, phrase(plan), journal) if plan.changes else None
@@ -86,7 +91,7 @@ def carried_through_kills(
 
 
 def kill_runner_at(run: Attached, step: str) -> None:
-    """Kills the run's runner with SIGKILL as soon as a step was begun."""
+    """Send SIGKILL to the runner as soon as it starts `step`."""
     for progress in run.follow():
         if (progress.step, progress.kind) == (step, Kind.INTENT):
             assert run.runner_pid is not None

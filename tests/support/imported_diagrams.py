@@ -1,4 +1,4 @@
-"""Helpers that test_drawings.py shares with other tests."""
+"""Import inline Mermaid diagrams and inspect the resulting designs."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from meshlab.model.spec import dump, parse
 
 
 def imported(tmp_path: Path, *lines: str, words: str = "", **said_as: str) -> Imported:
-    """Gives the design of one drawing, with words before it."""
+    """Import a flowchart preceded by the prose in `words`, and check that its spec round-trips."""
     file = tmp_path / "design.md"
     drawing = "\n".join(("```mermaid", "flowchart LR", *lines, "```", ""))
     file.write_text(f"{words}\n\n{drawing}", encoding="utf-8")
-    found = import_design(file, said_as=said_as)
-    assert parse(dump(found.topology)).components == found.topology.components
-    return found
+    design = import_design(file, said_as=said_as)
+    assert parse(dump(design.topology)).components == design.topology.components
+    return design
 
 
 def roles(cluster: Topology) -> dict[str, str]:

@@ -142,8 +142,8 @@ class Isolation:
         if not isinstance(name, (str, bytes, os.PathLike)):
             return
         try:
-            given = Path(os.fsdecode(name))
-            path = given.parent.resolve() / given.name
+            raw_path = Path(os.fsdecode(name))
+            path = raw_path.parent.resolve() / raw_path.name
         except (OSError, ValueError, RuntimeError):  # the call itself reports an invalid path
             return
         if "\0" in path.name or TOOL_FOLDERS.intersection(path.parts):

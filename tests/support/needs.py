@@ -1,6 +1,6 @@
-"""What a test cannot do without, and how to get it: the one place that reasons for skipping come from.
+"""The registry of optional test dependencies, and the source of all skip reasons.
 
-docs/contributing.md has the same list for readers, and the last lines of a run count the skipped tests by it.
+docs/contributing.md lists the same dependencies. The test summary counts skips by dependency.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ NEEDS = {
     "real incidents": "MESHLAB_REAL=DIR",
     "free addresses": "stop the other emulator: meshlab emulate down",
 }
-"""Name of each thing, and how to get it in a few words."""
+"""An installation hint for each dependency."""
 
 VENDOR_BIN = "MESHLAB_VENDOR_BIN"
 IN_CI = {
@@ -76,54 +76,56 @@ IN_CI = {
     "talosctl": "talosctl",
     "vault": "HashiCorp Vault",
 }
-"""The programs that check every change, each with its key in `NEEDS`."""
+"""The programs that CI installs, each with its key in `NEEDS`."""
 
 _REASON = re.compile(r"needs (?P<name>[^:]+): ")
 
 
 def lacking(name: str, why: str = "") -> str:
-    """The reason of a test that is skipped because something is not here; ``why`` tells what was found instead."""
+    """Return the skip reason for a missing dependency, with an optional detail."""
     return f"needs {name}: {NEEDS[name]}" + (f" ({why})" if why else "")
 
 
 def skip(name: str, why: str = "") -> NoReturn:
-    """Skips the test that asks."""
+    """Skip the current test because a dependency is missing."""
     pytest.skip(lacking(name, why))
 
 
 def package(module: str, name: str) -> Any:
-    """An imported module; the test that asks is skipped where its package is not installed."""
+    """Import a module, or skip the test if it is not installed."""
     return pytest.importorskip(module, reason=lacking(name))
 
 
 def vendor(name: str) -> str | None:
-    """Where a vendor's own program is: what `MESHLAB_TALOSCTL` names (and so on), else in `VENDOR_BIN` or on PATH."""
+    """Locate a third-party program through ``MESHLAB_<NAME>``, then `VENDOR_BIN`, then PATH."""
     path = os.pathsep.join(filter(None, (os.environ.get(VENDOR_BIN), os.environ.get("PATH"))))
     return os.environ.get(f"MESHLAB_{name.upper()}") or shutil.which(name, path=path)
 
 
 def required(program: str) -> str:
     """Return the path of a program that CI installs. If it is missing, fail when `VENDOR_BIN` is set, else skip."""
-    found = vendor(program)
-    if found is None and os.environ.get(VENDOR_BIN):
+    executable = vendor(program)
+    if executable is None and os.environ.get(VENDOR_BIN):
         pytest.fail(f"{VENDOR_BIN} is set, but {program} is missing: {NEEDS[IN_CI[program]]}")
-    return found or skip(IN_CI[program])
+    return executable or skip(IN_CI[program])
 
 
 @contextmanager
 def on_path(*programs: str) -> Iterator[None]:
     """Put those of these programs that exist on PATH. Outside this block, the emulator ignores `VENDOR_BIN`."""
     with pytest.MonkeyPatch.context() as patch:
-        for folder in sorted({str(Path(found).parent) for found in map(vendor, programs) if found}):
+        for folder in sorted(
+            {str(Path(executable).parent) for executable in map(vendor, programs) if executable}
+        ):
             patch.setenv("PATH", folder, prepend=os.pathsep)
         yield
 
 
 def counted(reasons: Iterable[str]) -> str:
-    """One line about the tests that were skipped: how many lack what, and how to get it; the most wanted first."""
+    """Return one line of skip counts and installation hints, most frequent dependency first."""
     names = [match["name"] if (match := _REASON.search(reason)) else "?" for reason in reasons]
-    told = [
+    parts = [
         f"{number} for want of {name} ({NEEDS.get(name, 'with reasons of their own')})"
         for name, number in sorted(Counter(names).items(), key=lambda item: (-item[1], item[0]))
     ]
-    return f"{len(names)} skipped: {', '.join(told)}" if names else "nothing was skipped"
+    return f"{len(names)} skipped: {', '.join(parts)}" if names else "nothing was skipped"

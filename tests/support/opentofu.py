@@ -1,4 +1,4 @@
-"""OpenTofu, or Terraform, at work in a folder of a test: with the real provider for AWS, and without a registry."""
+"""Run OpenTofu or Terraform in a test folder, with the real AWS provider and no registry access."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ needs_provider = pytest.mark.skipif(not PROVIDER, reason=lacking("the provider f
 
 
 class Tofu:
-    """The program in one folder, signed in to an emulated cloud where one is given."""
+    """Runs OpenTofu in a folder, with an AWS emulator's credentials if one is given."""
 
     def __init__(self, folder: Path, cloud: AwsCloud | None = None, **variables: str) -> None:
         self.folder = folder
         folder.mkdir(exist_ok=True)
-        # No `init`, and the provider's more than a gigabyte is not hashed by every command.
+        # dev_overrides avoids `init`, and stops every command from hashing the provider (over 1 GB).
         overrides = f'"hashicorp/aws" = {json.dumps(str(Path(PROVIDER).parent))}' if PROVIDER else ""
         (folder / "rc").write_text(f"provider_installation {{\ndev_overrides {{\n{overrides}\n}}\n}}\n")
         self._environment = {
@@ -60,11 +60,11 @@ class Tofu:
         )
 
     def __call__(self, command: str, *more: str) -> str:
-        """Gives what it prints; fails where it fails."""
-        done = self.run(command, *more)
-        assert done.returncode == 0, f"{command}: {done.stdout[-6000:]}{done.stderr}"
-        return done.stdout
+        """Run a command, assert that it succeeds and return its stdout."""
+        result = self.run(command, *more)
+        assert result.returncode == 0, f"{command}: {result.stdout[-6000:]}{result.stderr}"
+        return result.stdout
 
     def shown(self, *plan: str) -> Any:
-        """Gives a plan, or the state, as `show -json` has it."""
+        """Return the parsed `show -json` output for a plan file or the state."""
         return json.loads(self("show", "-json", *plan))

@@ -1,4 +1,4 @@
-"""Processes that a test starts: they end with its block, in whatever way that ends."""
+"""Start, find and clean up a test's child processes."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ import psutil
 
 
 def offspring(of: int | None, such: Callable[[psutil.Process], bool]) -> list[psutil.Process]:
-    """The processes of a kind that one has started, and these in turn; who ends while it is looked at is none."""
-    found = []
+    """Return the descendants that match the predicate, ignoring any that exit meanwhile."""
+    matches = []
     with suppress(psutil.NoSuchProcess):
         for process in psutil.Process(of).children(recursive=True):
             with suppress(psutil.NoSuchProcess):
                 if such(process):
-                    found.append(process)
-    return found
+                    matches.append(process)
+    return matches
 
 
 @contextmanager
 def running(code: str) -> Iterator[subprocess.Popen[str]]:
-    """Some Python in a process of its own, with pipes; killed at the end, one that was stopped ends no other way."""
+    """Run Python code in a piped subprocess. Clean up with SIGKILL, which also terminates a stopped process."""
     with subprocess.Popen(
         [sys.executable, "-c", code], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     ) as process:

@@ -1,4 +1,4 @@
-"""Stories of one master on an emulated machine, whose configuration a step of a plan made."""
+"""Test plan steps against a single emulated control-plane node."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ SUBNET = 77
 
 
 def moved(step: Step, address: str) -> Step:
-    """The step for a machine that stands in a rack of the test's own network."""
+    """Return the step retargeted at a bare-metal machine with this address."""
     settings = dict(step.settings) | {"address": address, "made_by": []}
     return Step.from_dict(step.to_dict() | {"settings": settings})
 
@@ -35,7 +35,7 @@ def told(
     talos: str = "v1.13.9",
     **hardware: Any,
 ) -> None:
-    """Runs a story about one master that has the configuration of a step of the plan, and runs this Talos."""
+    """Boot a node with the step's configuration and the given Talos version, then run `scenario`."""
 
     async def run() -> None:
         async with cluster(tmp_path / "site", shared_bundle(), SUBNET) as site:
@@ -47,8 +47,8 @@ def told(
                     "master-2", 21, user_data=config, installed=True, platform="aws", talos=talos, **hardware
                 )
                 await master.power_on()
-                at = moved(step, site.address(21))
-                await story(site, context, at)
+                local_step = moved(step, site.address(21))
+                await story(site, context, local_step)
 
     asyncio.run(run())
 
@@ -56,12 +56,12 @@ def told(
 async def looked(
     step: Step, context: Context, wanted: type[Probe], such: Callable[[Any], object] = lambda probe: True
 ) -> Any:
-    """Looks until the machine gives the kind of answer that is awaited."""
-    found: list[Any] = []
+    """Probe a step until the result has the given type and satisfies the predicate. Return that result."""
+    latest: list[Any] = []
 
-    def seen() -> bool:
-        found[:] = [operation_for(step).probe(context)]
-        return isinstance(found[0], wanted) and bool(such(found[0]))
+    def matches() -> bool:
+        latest[:] = [operation_for(step).probe(context)]
+        return isinstance(latest[0], wanted) and bool(such(latest[0]))
 
-    await call(until, seen, f"{step.id} to be {wanted.__name__}")
-    return found[0]
+    await call(until, matches, f"{step.id} to be {wanted.__name__}")
+    return latest[0]

@@ -1,4 +1,4 @@
-"""A real SSH host on this machine, as the one that stands near a cluster's machines."""
+"""A real local sshd that acts as a cluster's bastion host."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ from support.clock import until
 def ssh_host(
     folder: Path, monkeypatch: pytest.MonkeyPatch, knows: tuple[str, str] = ("127.0", "127.0")
 ) -> Iterator[str]:
-    """A real sshd on this machine, and an `ssh` that knows its key; gives its address.
+    """Start sshd, put an `ssh` wrapper that trusts it on PATH, and yield its address.
 
-    With `knows`, what is dialled in the first network (two octets) is found by the host in the second.
+    Forwarded addresses are rewritten from the first two-octet prefix in `prefix_map` to the second.
     """
     server = shutil.which("sshd", path=f"{os.environ['PATH']}:/usr/sbin")
     client = shutil.which("ssh")
@@ -40,7 +40,7 @@ def ssh_host(
     (folder / "known_hosts").write_text(f"[127.0.0.1]:{port} {key}")
     (folder / "ssh_config").write_text(
         f"IdentityFile {folder / 'user'}\nIdentitiesOnly yes\nUserKnownHostsFile {folder / 'known_hosts'}\n"
-        f"ControlMaster auto\nControlPath {folder / 'shared'}\nControlPersist yes\n"  # as many people have it
+        f"ControlMaster auto\nControlPath {folder / 'shared'}\nControlPersist yes\n"  # a common user setting
     )
     programs = folder / "programs"
     programs.mkdir()
@@ -49,7 +49,8 @@ def ssh_host(
     )
     (programs / "ssh").chmod(0o755)
     monkeypatch.setenv("PATH", f"{programs}:{os.environ['PATH']}")
-    Path("/run/sshd").mkdir(exist_ok=True) if os.geteuid() == 0 else None
+    if os.geteuid() == 0:
+        Path("/run/sshd").mkdir(exist_ok=True)
     with (
         (folder / "sshd.log").open("wb") as log,
         subprocess.Popen([server, "-D", "-e", "-f", str(folder / "sshd_config")], stderr=log) as process,

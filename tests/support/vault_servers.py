@@ -1,4 +1,4 @@
-"""Three real servers, of OpenBao or of HashiCorp, as the pods of a Vault: for steps without a cluster."""
+"""Three real OpenBao or HashiCorp Vault servers, for testing Vault steps without Kubernetes."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from meshlab.provision.manifests.keeper import AUDIT_FILE
 from support import clock, needs
 
 SERVERS = ("bao", pytest.param("vault", marks=pytest.mark.vendor))
-"""What a test that runs on real servers is given: each judges it."""
+"""Parameters that run a test against both implementations."""
 IMAGES = {"bao": "openbao/openbao:2.7.2", "vault": "hashicorp/vault:2.0.4"}
 _CONFIG = """
 disable_mlock = true
@@ -48,7 +48,7 @@ _AUDIT += f'audit "file" "file" {{\n  options {{\n    file_path = "{AUDIT_FILE}"
 
 
 def program(server: str) -> Path:
-    """Gives ``bao`` or ``vault``; skips the test where it is not here."""
+    """Return the path of ``bao`` or ``vault``, or skip the test if it is missing."""
     try:
         return find(server)
     except MissingBinary as error:
@@ -59,7 +59,7 @@ def program(server: str) -> Path:
 
 @dataclass
 class VaultSite:
-    """Three servers, `vault-0` to `vault-2`, and how to make clients of them."""
+    """Manages the servers `vault-0` to `vault-2` and creates their clients."""
 
     folder: Path
     server: str
@@ -102,7 +102,7 @@ class VaultSite:
             self.processes.append(self._run(number))
 
     def bring(self, pair: pki.CertificateAndKey) -> None:
-        """Puts a certificate where all servers read theirs, as the kubelet does with a Secret."""
+        """Write the servers' shared TLS files, as the kubelet does for a Secret."""
         (self.folder / "tls.crt").write_text(pair.certificate)
         (self.folder / "tls.key").write_text(pair.key.reveal())
 
@@ -112,7 +112,7 @@ class VaultSite:
             return subprocess.Popen(argv, stdout=log, stderr=log, cwd=self.pod(number))
 
     def pod(self, number: int) -> Path:
-        """Gives the folder in which a server works, with what a pod has mounted there."""
+        """Return a server's working directory, laid out like a pod's volume mounts."""
         folder = self.folder / f"pod-{number}"
         if not folder.exists():
             for name in ("audit", "snapshots"):
@@ -121,13 +121,13 @@ class VaultSite:
         return folder
 
     def restart(self, number: int) -> None:
-        """Ends a server and starts it again on its data: it comes back sealed."""
+        """Kill a server and restart it with its data. It comes back sealed."""
         self.processes[number].kill()
         self.processes[number].wait()
         self.processes[number] = self._run(number)
 
     def empty(self, numbers: Sequence[int] = (0, 1, 2)) -> None:
-        """Ends servers and starts them with empty disks."""
+        """Kill servers and restart them with empty storage."""
         for number in numbers:
             self.processes[number].kill()
             self.processes[number].wait()
@@ -137,7 +137,7 @@ class VaultSite:
             self.processes[number] = self._run(number)
 
     def hang_up(self, number: int) -> None:
-        """Sends a server the signal on which it reads its certificate anew."""
+        """Make a server reload its certificate."""
         self.processes[number].send_signal(signal.SIGHUP)
 
     def end(self) -> None:
@@ -154,7 +154,7 @@ class VaultSite:
         return VaultClient(url, name=f"vault-{number}", token=token, tls=self.tls, timeout_s=60.0)
 
     def found(self, keep: Callable[[Secret[bytes]], None], shares: int = 3, threshold: int = 2) -> InitKeys:
-        """Initialises the first server, and waits until all three are unsealed voters."""
+        """Initialize the first server and wait until all three are unsealed voters."""
         with self.client(0) as client:
             until(lambda: client.health().code == 501)
             keys = client.initialize(keep, shares=shares, threshold=threshold)
@@ -167,17 +167,17 @@ class VaultSite:
         return keys
 
     def whole(self, token: Secret[str]) -> None:
-        """Waits until all three vote: before that, the loss of one may be the loss of the quorum."""
+        """Wait until all three servers are voters. Until then, losing one can break quorum."""
 
-        def vote() -> bool:
-            leads = [n for n in range(3) if self.client(n).health().active]
-            return bool(leads) and len(self.client(leads[0], token).autopilot().voters) == 3
+        def has_three_voters() -> bool:
+            active = [n for n in range(3) if self.client(n).health().active]
+            return bool(active) and len(self.client(active[0], token).autopilot().voters) == 3
 
-        until(vote)
+        until(has_three_voters)
 
     @property
     def connections(self) -> Any:
-        """The servers as the steps reach them: by the names of their pods."""
+        """A fake `Connections` that resolves pod names to these servers."""
 
         @contextmanager
         def vault(pod: str, token: Secret[str] | None = None) -> Iterator[VaultClient]:
@@ -191,7 +191,7 @@ class VaultSite:
 
 @contextmanager
 def vault_site(folder: Path, server: str) -> Iterator[VaultSite]:
-    """Gives three servers that run, not initialised; skips the test where there is no program for them."""
+    """Run three uninitialized servers. Skip the test if the binary is missing."""
     site = VaultSite(folder, server)
     try:
         site.start()
@@ -209,13 +209,13 @@ def _unsealed(client: VaultClient, keys: InitKeys) -> bool:
 
 
 def until(holds: Callable[[], bool]) -> None:
-    """Waits for a state of a server; one that does not answer yet is asked again."""
+    """Poll a condition, retrying on any Vault error except permission denied."""
 
-    def answered() -> bool:
+    def check() -> bool:
         try:
             return holds()
         except VaultError as error:
             assert error.kind != "denied", error
             return False
 
-    clock.until(answered, "a state of Vault", pause_s=0.1)
+    clock.until(check, "a state of Vault", pause_s=0.1)

@@ -1,8 +1,8 @@
-"""The command line as the base alone runs it: what only extras bring cannot be found.
+"""Run CLI commands as if no extras were installed.
 
     python base_only.py < commands.json > answers.json
 
-One process runs all commands: a list of argument lists comes in, a list of [exit code, stdout, stderr] goes out.
+Reads a list of argument lists, runs them in one process, and prints [exit code, stdout, stderr] for each.
 """
 
 from __future__ import annotations
@@ -21,54 +21,54 @@ from typing import Any
 
 
 def installed_with(extras: set[str]) -> set[str]:
-    """The distributions that meshlab brings with these extras, by the metadata of what is installed here."""
+    """Return meshlab and its transitive dependencies with these extras, from installed metadata."""
     from packaging.requirements import Requirement
 
-    found: set[str] = set()
-    waiting = [("meshlab", extra) for extra in ("", *extras)]
-    seen = set(waiting)
-    while waiting:
-        name, extra = waiting.pop()
+    distributions: set[str] = set()
+    pending = [("meshlab", extra) for extra in ("", *extras)]
+    seen = set(pending)
+    while pending:
+        name, extra = pending.pop()
         try:
-            asked = [Requirement(each) for each in metadata.requires(name) or []]
+            requirements = [Requirement(entry) for entry in metadata.requires(name) or []]
         except metadata.PackageNotFoundError:
             continue
-        found.add(_normal(name))
-        for requirement in asked:
+        distributions.add(_normal(name))
+        for requirement in requirements:
             if requirement.marker is None or requirement.marker.evaluate({"extra": extra}):
-                more = {(_normal(requirement.name), each) for each in ("", *requirement.extras)}
-                waiting += more - seen
-                seen |= more
-    return found
+                dependencies = {(_normal(requirement.name), entry) for entry in ("", *requirement.extras)}
+                pending += dependencies - seen
+                seen |= dependencies
+    return distributions
 
 
 def hidden_modules() -> set[str]:
-    """The modules that are installed here and that the base does not bring."""
+    """Return the installed modules that are not base dependencies."""
     base = installed_with(set())
     return {
         module
-        for module, homes in metadata.packages_distributions().items()
-        if not base & {_normal(home) for home in homes}
+        for module, providers in metadata.packages_distributions().items()
+        if not base & {_normal(provider) for provider in providers}
     }
 
 
 def hide(hidden: set[str]) -> None:
-    """Make the import system find these modules no more than if they were not installed."""
+    """Make these modules unimportable."""
 
-    class Finder(PathFinder):
+    class HidingFinder(PathFinder):
         @classmethod
         def find_spec(
             cls, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None
         ) -> ModuleSpec | None:
             return None if fullname.partition(".")[0] in hidden else super().find_spec(fullname, path, target)
 
-    sys.meta_path[sys.meta_path.index(PathFinder)] = Finder
+    sys.meta_path[sys.meta_path.index(PathFinder)] = HidingFinder
     for name in [name for name in sys.modules if name.partition(".")[0] in hidden]:
         del sys.modules[name]
 
 
 def run(arguments: list[str]) -> tuple[int, str, str]:
-    """Exit code, stdout and stderr of one command; 1 and a traceback where it raised."""
+    """Return a command's exit code, stdout and stderr. An exception yields code 1 and a traceback."""
     from meshlab import cli
 
     out = io.StringIO()
@@ -78,8 +78,8 @@ def run(arguments: list[str]) -> tuple[int, str, str]:
         try:
             cli.main()
             code: Any = 0
-        except SystemExit as left:
-            code = left.code
+        except SystemExit as exit_error:
+            code = exit_error.code
         except BaseException:
             traceback.print_exc()
             code = 1

@@ -1,4 +1,4 @@
-"""A wheel alone, without an extra: every command answers, or says which extra it takes."""
+"""Without extras, every command either works or names the extra it needs."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ ANSWERED = {
     "simulate": [SPEC, "--scenario", "data/scenarios/lose-master.yaml", "--replicates", "5"],
     "triage": [SPEC],
 }
-"""Commands that the base answers, with arguments."""
+"""Commands that need no extra, with their arguments."""
 TAKING = {
     "live": {
         "plan": [SPEC, "--target", "live"],
@@ -105,7 +105,6 @@ TAKING = {
     "lab": {"lab": []},
     "dask": {"simulate": [*ANSWERED["simulate"], "--scheduler", "tcp://127.0.0.1:1"]},
 }
-"""Commands that take an extra."""
 WITHOUT_A_RUN = {
     "hold": [SPEC],
     "pause": [SPEC],
@@ -114,16 +113,16 @@ WITHOUT_A_RUN = {
     "restore": [SPEC, "--lost"],
     "journal": ["verify", SPEC],
 }
-"""Commands that look at what is open in the workspace before they reach for anything."""
+"""Commands that check the workspace before importing any extra."""
 
 
 def every_command() -> set[str]:
-    """The names of all commands, those of the groups with the group's name."""
-    found = set()
+    """Return all command names, with subcommands prefixed by their group."""
+    names = set()
     for name, command in typer.main.get_command(cli.app).commands.items():
-        inner = getattr(command, "commands", None)
-        found |= {name} if inner is None else {f"{name} {each}" for each in inner}
-    return found
+        subcommands = getattr(command, "commands", None)
+        names |= {name} if subcommands is None else {f"{name} {subcommand}" for subcommand in subcommands}
+    return names
 
 
 @pytest.fixture(scope="module")
@@ -140,18 +139,20 @@ def incident(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def alone(
     unpacked: Path, incident: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> dict[tuple[str, str], tuple[int, str, str]]:
-    """Exit code, stdout and stderr of every command, run from the unpacked wheel with only the base beside it."""
+    """Each command's exit code, stdout and stderr when run from the wheel without extras."""
     folder = tmp_path_factory.mktemp("alone")
     (folder / "notebooks").mkdir()
     for name in ("data", "tests"):
         (folder / name).symlink_to(ROOT / name)
     kinds = {"base": ANSWERED, **TAKING, "workspace": WITHOUT_A_RUN}
-    asked = {(kind, name): words for kind, commands in kinds.items() for name, words in commands.items()}
+    invocations = {
+        (kind, name): words for kind, commands in kinds.items() for name, words in commands.items()
+    }
     lines = [
         [*name.split(), *(word.replace("INCIDENT", str(incident)) for word in words)]
-        for (_, name), words in asked.items()
+        for (_, name), words in invocations.items()
     ]
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, str(Path(__file__).with_name("base_only.py"))],
         input=json.dumps(lines),
         cwd=folder,
@@ -160,8 +161,8 @@ def alone(
         text=True,
         check=False,
     )
-    assert done.returncode == 0, done.stderr
-    return dict(zip(asked, map(tuple, json.loads(done.stdout)), strict=True))
+    assert result.returncode == 0, result.stderr
+    return dict(zip(invocations, map(tuple, json.loads(result.stdout)), strict=True))
 
 
 def test_the_wheel_has_all_data_and_notebooks(unpacked: Path) -> None:
@@ -215,25 +216,27 @@ def test_what_is_installed_is_not_complained_of() -> None:
 
 
 @pytest.mark.parametrize(
-    ("room", "extra"), [("live", "live"), ("emulate", "emulate"), ("provision", "live"), ("views", "live")]
+    ("package", "extra"), [("live", "live"), ("emulate", "emulate"), ("provision", "live"), ("views", "live")]
 )
-def test_the_room_that_asks_decides_between_two_extras(room: str, extra: str) -> None:
-    code = compile("import hvac", f"{room}.py", "exec")
+def test_the_room_that_asks_decides_between_two_extras(package: str, extra: str) -> None:
+    code = compile("import hvac", f"{package}.py", "exec")
     with pytest.MonkeyPatch.context() as patch:
         patch.setitem(sys.modules, "hvac", None)
         with pytest.raises(ModuleNotFoundError) as raised:
-            exec(code, {"__name__": f"meshlab.{room}.something"})
-    word = missing(raised.value)
-    assert isinstance(word, MissingExtra)
-    assert str(word).endswith(install_command(extra))
+            exec(code, {"__name__": f"meshlab.{package}.something"})
+    error = missing(raised.value)
+    assert isinstance(error, MissingExtra)
+    assert str(error).endswith(install_command(extra))
 
 
 def test_every_package_that_is_imported_is_asked_for() -> None:
-    """What comes only because another package needs it may be gone with that package's next version."""
+    """A transitive dependency can disappear with any upgrade."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     lists = [project["dependencies"], *project["optional-dependencies"].values()]
-    asked = {re.split(r"[\[<>=~!; ]", each)[0].replace("-", "_") for names in lists for each in names}
-    elsewhere = {
+    declared = {
+        re.split(r"[\[<>=~!; ]", requirement)[0].replace("-", "_") for names in lists for requirement in names
+    }
+    distribution_names = {
         "IPython": "ipython",
         "google": "protobuf",
         "grpc": "grpcio",
@@ -251,5 +254,7 @@ def test_every_package_that_is_imported_is_asked_for() -> None:
                 imported |= {alias.name.partition(".")[0] for alias in node.names}
             elif isinstance(node, ast.ImportFrom) and node.module:
                 imported.add(node.module.partition(".")[0])
-    foreign = {elsewhere.get(name, name) for name in imported - sys.stdlib_module_names - {"meshlab"}}
-    assert foreign - asked == set()
+    third_party = {
+        distribution_names.get(name, name) for name in imported - sys.stdlib_module_names - {"meshlab"}
+    }
+    assert third_party - declared == set()

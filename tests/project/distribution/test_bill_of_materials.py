@@ -1,4 +1,4 @@
-"""The wheel's bill of materials: in its place, valid, and true to what the extras bring."""
+"""Tests that the wheel's SBOM is valid and matches its dependencies."""
 
 from __future__ import annotations
 
@@ -49,51 +49,52 @@ def test_it_is_what_cyclonedx_1_6_allows(text: str) -> None:
 def test_it_lists_what_is_installed_with_meshlab_and_its_extras_and_nothing_else(
     bill: dict[str, Any],
 ) -> None:
-    """Held against the installed packages' own metadata, which the bill is not made from."""
+    """Installed metadata is an independent reference, since the SBOM is built from the lock files."""
     extras = set(PROJECT["optional-dependencies"]) - {"dev", "compare"}
     if importlib.util.find_spec("pyganak") is None:
         extras.remove("counting")
-    listed = {part["name"]: part for part in bill["components"]}
-    here = installed_with(extras) - {"meshlab"}
-    assert here - set(listed) == set()
-    elsewhere = {name for name, part in listed.items() if "meshlab:marker" in _properties(part)}
-    assert set(listed) - here <= elsewhere | ({"pyganak"} if "counting" not in extras else set())
+    listed = {component["name"]: component for component in bill["components"]}
+    installed = installed_with(extras) - {"meshlab"}
+    assert installed - set(listed) == set()
+    conditional = {name for name, component in listed.items() if "meshlab:marker" in _properties(component)}
+    assert set(listed) - installed <= conditional | ({"pyganak"} if "counting" not in extras else set())
 
 
 def test_the_scope_tells_the_base_from_what_extras_add(bill: dict[str, Any]) -> None:
-    required = {part["name"] for part in bill["components"] if part["scope"] == "required"}
+    required = {component["name"] for component in bill["components"] if component["scope"] == "required"}
     assert required == installed_with(set()) - {"meshlab"}
     assert all(
-        ("meshlab:extra" in _properties(part)) == (part["scope"] == "optional") for part in bill["components"]
+        ("meshlab:extra" in _properties(component)) == (component["scope"] == "optional")
+        for component in bill["components"]
     )
 
 
 def test_versions_and_hashes_are_those_of_the_locks(bill: dict[str, Any]) -> None:
     locked = (ROOT / "locks/run.txt").read_text() + (ROOT / "locks/counting.txt").read_text()
-    for part in bill["components"]:
-        assert re.search(rf"(?m)^{re.escape(part['name'])}=={re.escape(part['version'])} ", locked), part[
-            "name"
-        ]
-        [reference] = part["externalReferences"]
+    for component in bill["components"]:
+        assert re.search(
+            rf"(?m)^{re.escape(component['name'])}=={re.escape(component['version'])} ", locked
+        ), component["name"]
+        [reference] = component["externalReferences"]
         assert reference["hashes"]
-        assert all(each["content"] in locked for each in reference["hashes"])
+        assert all(entry["content"] in locked for entry in reference["hashes"])
 
 
 def test_the_same_sources_give_the_same_bill(text: str) -> None:
-    again = subprocess.run(
+    result = subprocess.run(
         [sys.executable, str(ROOT / "scripts/sbom.py")], check=True, capture_output=True, text=True
     )
-    assert again.stdout == text
+    assert result.stdout == text
 
 
 def test_the_wheel_holds_the_data_files_and_says_where_they_are_from(wheel: Path, unpacked: Path) -> None:
-    def below(folder: Path) -> set[str]:
+    def list_files(folder: Path) -> set[str]:
         return {path.relative_to(folder).as_posix() for path in folder.rglob("*") if path.is_file()}
 
-    assert below(unpacked / "meshlab/data") == below(ROOT / "data")
-    [home] = unpacked.glob("meshlab-*.dist-info")
-    assert {"LICENSE", "NOTICE"} <= {path.name for path in (home / "licenses").iterdir()}
-    found = subprocess.run(
+    assert list_files(unpacked / "meshlab/data") == list_files(ROOT / "data")
+    [dist_info] = unpacked.glob("meshlab-*.dist-info")
+    assert {"LICENSE", "NOTICE"} <= {path.name for path in (dist_info / "licenses").iterdir()}
+    result = subprocess.run(
         [sys.executable, "-c", "import meshlab.model.spec as s; print(s.data_file('reference.yaml'))"],
         env={"PYTHONPATH": str(unpacked)},
         cwd=unpacked,
@@ -101,15 +102,15 @@ def test_the_wheel_holds_the_data_files_and_says_where_they_are_from(wheel: Path
         capture_output=True,
         text=True,
     )
-    assert Path(found.stdout.strip()) == unpacked / "meshlab/data/reference.yaml"
+    assert Path(result.stdout.strip()) == unpacked / "meshlab/data/reference.yaml"
 
 
 @pytest.mark.nightly
 def test_the_installed_packages_are_the_locked_ones(bill: dict[str, Any]) -> None:
-    listed = {part["name"]: part["version"] for part in bill["components"]}
-    here = {name: metadata.version(name) for name in listed if name in installed_with(set())}
-    assert here == {name: listed[name] for name in here}
+    listed = {component["name"]: component["version"] for component in bill["components"]}
+    installed = {name: metadata.version(name) for name in listed if name in installed_with(set())}
+    assert installed == {name: listed[name] for name in installed}
 
 
 def _properties(part: dict[str, Any]) -> set[str]:
-    return {each["name"] for each in part.get("properties", [])}
+    return {entry["name"] for entry in part.get("properties", [])}

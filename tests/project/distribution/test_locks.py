@@ -1,4 +1,4 @@
-"""The lock files say what pyproject.toml asks for, and nothing is installed that is not what was locked."""
+"""Tests that the lock files match pyproject.toml, and that the Makefile installs only locked packages."""
 
 from __future__ import annotations
 
@@ -33,22 +33,22 @@ EXTRAS = {
     "installer": [],
 }
 BUILT = {"compare": {"astutils", "ply"}}
-"""What no wheel exists for; nothing else may be built."""
+"""The only packages that may be built from source. They have no wheels."""
 
 
 def asked(name: str) -> list[Requirement]:
-    """The requirements that a lock file answers."""
+    """Return the requirements that a lock file must satisfy."""
     base = PROJECT["dependencies"] if name in ("dev", "run") else []
-    extras = [each for extra in EXTRAS[name] for each in PROJECT["optional-dependencies"][extra]]
-    return [Requirement(each) for each in (*base, *extras) if not each.startswith("meshlab[")]
+    extras = [entry for extra in EXTRAS[name] for entry in PROJECT["optional-dependencies"][extra]]
+    return [Requirement(entry) for entry in (*base, *extras) if not entry.startswith("meshlab[")]
 
 
 def versions(name: str) -> dict[str, set[str]]:
     """The versions of each package in a lock file."""
-    found: dict[str, set[str]] = {}
+    pinned: dict[str, set[str]] = {}
     for package, version in re.findall(r"(?m)^([\w.-]+)==(\S+)", LOCKS[name]):
-        found.setdefault(canonicalize_name(package), set()).add(version)
-    return found
+        pinned.setdefault(canonicalize_name(package), set()).add(version)
+    return pinned
 
 
 def test_each_set_of_extras_has_its_file() -> None:
@@ -60,9 +60,9 @@ def test_each_set_of_extras_has_its_file() -> None:
 def test_what_is_asked_for_is_locked_within_its_range(name: str) -> None:
     locked = versions(name)
     for requirement in asked(name):
-        found = locked.get(canonicalize_name(requirement.name), set())
-        assert found, f"{requirement} is not in locks/{name}.txt: make lock"
-        assert all(requirement.specifier.contains(version) for version in found), (requirement, found)
+        pinned = locked.get(canonicalize_name(requirement.name), set())
+        assert pinned, f"{requirement} is not in locks/{name}.txt: make lock"
+        assert all(requirement.specifier.contains(version) for version in pinned), (requirement, pinned)
 
 
 @pytest.mark.parametrize("name", sorted(EXTRAS))
@@ -79,8 +79,8 @@ def test_a_file_demands_hashes_and_wheels_and_names_no_index(name: str) -> None:
 
 def test_no_two_files_lock_different_versions() -> None:
     for name in ("run", "compare"):
-        for package, found in versions(name).items():
-            assert found == versions("dev").get(package, found), package
+        for package, pinned in versions(name).items():
+            assert pinned == versions("dev").get(package, pinned), package
     assert set(versions("run")) <= set(versions("dev"))
 
 
@@ -92,7 +92,7 @@ def test_what_builds_meshlab_is_locked_too() -> None:
     assert "editables" in versions("dev")
 
 
-# The Makefile itself, on a project whose only packages are two small wheels made here.
+# The remaining tests run the Makefile on a sample project with two generated wheels.
 
 BACKEND = """
 import base64, hashlib, pathlib, zipfile
@@ -114,19 +114,19 @@ def build_editable(wheel_directory, config_settings=None, metadata_directory=Non
 
 
 def small_wheel(folder: Path, name: str, code: str) -> str:
-    """Write a wheel with one module and give its SHA-256."""
-    home = f"{name}-1.dist-info"
+    """Write a single-module wheel and return its SHA-256."""
+    dist_info = f"{name}-1.dist-info"
     files = {
         f"{name}.py": code,
-        f"{home}/METADATA": f"Metadata-Version: 2.1\nName: {name}\nVersion: 1\n",
-        f"{home}/WHEEL": "Wheel-Version: 1.0\nGenerator: test\nRoot-Is-Purelib: true\nTag: py3-none-any\n",
+        f"{dist_info}/METADATA": f"Metadata-Version: 2.1\nName: {name}\nVersion: 1\n",
+        f"{dist_info}/WHEEL": "Wheel-Version: 1.0\nGenerator: test\nRoot-Is-Purelib: true\nTag: py3-none-any\n",
     }
     path = folder / f"{name}-1-py3-none-any.whl"
     with zipfile.ZipFile(path, "w") as wheel:
-        for inside, text in files.items():
-            wheel.writestr(inside, text)
-        rows = [f"{inside},{_record(text)},{len(text.encode())}" for inside, text in files.items()]
-        wheel.writestr(f"{home}/RECORD", "\n".join([*rows, f"{home}/RECORD,,", ""]))
+        for member, text in files.items():
+            wheel.writestr(member, text)
+        rows = [f"{member},{_record(text)},{len(text.encode())}" for member, text in files.items()]
+        wheel.writestr(f"{dist_info}/RECORD", "\n".join([*rows, f"{dist_info}/RECORD,,", ""]))
     return hashlib.sha256(path.read_bytes()).hexdigest()
 
 
@@ -136,7 +136,7 @@ def _record(text: str) -> str:
 
 
 class Small:
-    """A project with our Makefile, and lock files of its own."""
+    """A minimal project that uses meshlab's Makefile."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -158,7 +158,7 @@ class Small:
         self.lock("installer")
 
     def lock(self, file: str, *packages: str, **altered: str) -> None:
-        """Write a lock file that begins like ours; ``altered`` has hashes other than the true ones."""
+        """Write a lock file with meshlab's pip options. ``altered`` overrides hashes by package."""
         head = "".join(f"{line}\n" for line in LOCKS[file].splitlines() if line.startswith("--"))
         rows = [f"{name}==1 --hash=sha256:{altered.get(name, self.hashes[name])}\n" for name in packages]
         (self.folder / "locks" / f"{file}.txt").write_text(head + "".join(rows))
@@ -188,7 +188,7 @@ class Small:
 
 @pytest.fixture(scope="module")
 def empty(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A virtual environment with pip alone, to copy from."""
+    """A template virtual environment that contains only pip."""
     folder = tmp_path_factory.mktemp("empty") / ".venv"
     subprocess.run([sys.executable, "-m", "venv", str(folder)], check=True)
     return folder
@@ -196,7 +196,6 @@ def empty(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture
 def small(tmp_path: Path, empty: Path) -> Small:
-    """A fresh project, its environment empty."""
     if shutil.which("make") is None:
         needs.skip("make")
     folder = tmp_path / "small"
@@ -206,8 +205,8 @@ def small(tmp_path: Path, empty: Path) -> Small:
 
 
 def test_what_is_as_locked_is_installed(small: Small) -> None:
-    done = small.install()
-    assert done.returncode == 0, done.stdout + done.stderr
+    result = small.install()
+    assert result.returncode == 0, result.stdout + result.stderr
     assert small.ready
     assert small.has("backend")
     assert small.has("counter")
@@ -216,27 +215,27 @@ def test_what_is_as_locked_is_installed(small: Small) -> None:
 def test_one_altered_hash_stops_the_install(small: Small) -> None:
     wrong = ("0" if small.hashes["backend"][0] != "0" else "1") + small.hashes["backend"][1:]
     small.lock("dev", "backend", backend=wrong)
-    done = small.install()
-    assert done.returncode != 0
-    assert "DO NOT MATCH THE HASHES" in done.stderr
+    result = small.install()
+    assert result.returncode != 0
+    assert "DO NOT MATCH THE HASHES" in result.stderr
     assert not small.ready
     assert not small.has("backend")
 
 
 def test_an_altered_hash_of_what_may_be_missing_stops_it_too(small: Small) -> None:
     small.lock("counting", "counter", counter="0" * 64)
-    done = small.install()
-    assert done.returncode != 0
-    assert "DO NOT MATCH THE HASHES" in done.stderr
+    result = small.install()
+    assert result.returncode != 0
+    assert "DO NOT MATCH THE HASHES" in result.stderr
     assert not small.ready
     assert not small.has("counter")
 
 
 def test_what_may_be_missing_may_be_missing(small: Small) -> None:
     (small.wheels / "counter-1-py3-none-any.whl").unlink()
-    done = small.install()
-    assert done.returncode == 0, done.stderr
-    assert "no model counter for this machine" in done.stdout
+    result = small.install()
+    assert result.returncode == 0, result.stderr
+    assert "no model counter for this machine" in result.stdout
     assert small.ready
 
 
@@ -244,7 +243,7 @@ def test_a_package_without_a_hash_is_refused(small: Small) -> None:
     small.lock("dev")
     with (small.folder / "locks/dev.txt").open("a") as lock:
         lock.write("backend==1\n")
-    done = small.install()
-    assert done.returncode != 0
-    assert "hash" in done.stderr.lower()
+    result = small.install()
+    assert result.returncode != 0
+    assert "hash" in result.stderr.lower()
     assert not small.has("backend")

@@ -1,4 +1,4 @@
-"""The project's own files: packaging, environment, layering, import time."""
+"""Checks on packaging, environment.yml, layering and import-time dependencies."""
 
 from __future__ import annotations
 
@@ -27,29 +27,31 @@ def test_environment_yml_installs_what_is_locked() -> None:
 
 def test_every_data_file_and_every_file_that_is_no_code_has_an_origin() -> None:
     page = (ROOT / "data/README.md").read_text()
-    named = [
+    patterns = [
         name for row in re.findall(r"(?m)^\| (`[^|]*) \|", page) for name in re.findall(r"`([^`]*)`", row)
     ]
     for folder in ("data", "src/meshlab"):
         for path in (ROOT / folder).rglob("*"):
-            inside = path.relative_to(ROOT / folder)
+            relative = path.relative_to(ROOT / folder)
             if path.is_file() and path.suffix != ".py" and "__pycache__" not in path.parts:
-                assert any(inside.match(name) for name in named), f"{inside} has no row in data/README.md"
+                assert any(relative.match(name) for name in patterns), (
+                    f"{relative} has no row in data/README.md"
+                )
 
 
 def test_what_the_documents_have_people_write_in_the_checkout_is_not_for_git() -> None:
-    """A kubeconfig is an admin's credential, an incident holds what was logged: neither belongs in a commit."""
+    """Kubeconfigs contain admin credentials and incidents contain logs, so neither may be committed."""
     pages = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
-    asked = {
+    outputs = {
         name
         for page in pages
         for name in re.findall(
             r"meshlab [^\n`]*?(?:-o|--output|--report|>) +([a-z][\w./-]*)", page.read_text()
         )
     }
-    assert {"kubeconfig", "incident", "report.html", "plan.html", "run.json"} <= asked
-    written = sorted(name.rstrip("/") for name in asked if not name.startswith("data/"))
-    done = subprocess.run(
+    assert {"kubeconfig", "incident", "report.html", "plan.html", "run.json"} <= outputs
+    written = sorted(name.rstrip("/") for name in outputs if not name.startswith("data/"))
+    result = subprocess.run(
         [
             "git",
             "check-ignore",
@@ -62,13 +64,13 @@ def test_what_the_documents_have_people_write_in_the_checkout_is_not_for_git() -
         text=True,
         check=False,
     )
-    if done.returncode == 128:
+    if result.returncode == 128:
         needs.skip("a git checkout")
-    assert set(written) <= {line.removesuffix("/x") for line in done.stdout.split()}
+    assert set(written) <= {line.removesuffix("/x") for line in result.stdout.split()}
 
 
 def test_our_child_processes_run_nothing_of_the_folder_they_start_in() -> None:
-    """``python -m`` alone imports from the current folder first: a checkout of somebody else, a pod's files."""
+    """Without ``-P``, ``python -m`` imports from the working directory, which may be untrusted."""
     sources = {path: path.read_text() for path in (ROOT / "src").rglob("*.py")}
     starts = [
         (path.name, words)
@@ -93,11 +95,11 @@ def test_importing_meshlab_does_not_load(module: str) -> None:
 
 
 def test_the_layers_hold() -> None:
-    done = subprocess.run(
+    result = subprocess.run(
         [Path(sys.executable).parent / "lint-imports", "--no-cache"],
         cwd=ROOT,
         capture_output=True,
         text=True,
         check=False,
     )
-    assert done.returncode == 0, done.stdout[-3000:]
+    assert result.returncode == 0, result.stdout[-3000:]

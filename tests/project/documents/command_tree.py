@@ -1,4 +1,4 @@
-"""The commands of the program as Typer has them: all of them, their options, and what a line of words parses to."""
+"""Inspect the Typer command tree, and parse command lines without running them."""
 
 from __future__ import annotations
 
@@ -17,12 +17,11 @@ EVERYWHERE = {"--help", "--json"}
 
 @cache
 def program() -> Command:
-    """Gives the program itself: the options before any command, and the commands below it."""
     return typer.main.get_command(app)
 
 
 def commands() -> dict[str, Command]:
-    """Gives every visible command by its words: `review`, `emulate up`."""
+    """Return the visible commands by full name, such as `emulate up`."""
     return dict(_below(program(), ()))
 
 
@@ -35,7 +34,7 @@ def _below(group: Command, words: tuple[str, ...]) -> Iterator[tuple[str, Comman
 
 
 def options(command: Command) -> dict[str, Any]:
-    """Gives the options of a command by each of their names, `-o` as well as `--output`, with their default values."""
+    """Map every short and long flag of a command to its default."""
     return {
         name: option.default
         for option in command.params
@@ -45,13 +44,7 @@ def options(command: Command) -> dict[str, Any]:
 
 
 def parse(words: Sequence[str]) -> str:
-    """Parses what follows `meshlab` as the program would, runs nothing, and gives the words of the command.
-
-    Raises
-    ------
-    Exception
-        Typer's own usage error: no such command or option, a value that is none, an argument too many or missing.
-    """
+    """Parse the arguments after `meshlab` and return the command's name. Raise Typer's usage error if invalid."""
     command = program()
     context = command.make_context("meshlab", list(words))
     path = []

@@ -1,4 +1,4 @@
-"""What the documents show in code: blocks by language, and the commands in a block."""
+"""Extract code blocks, inline code and shell commands from the documentation."""
 
 from __future__ import annotations
 
@@ -30,16 +30,16 @@ class Block:
 
 @dataclass(frozen=True)
 class Said:
-    """One simple command of a block: its words, and the file that its output goes to, if any."""
+    """A simple command's words and its redirection target, if any."""
 
     words: tuple[str, ...]
     output: str = ""
 
 
 def blocks(language: str = "") -> list[Block]:
-    """Gives the fenced blocks of all documents, or those of one language."""
-    found = [block for document in DOCUMENTS for block in _blocks(document)]
-    return [block for block in found if block.language == language] if language else found
+    """Return the fenced blocks of all documents, optionally filtered by language."""
+    all_blocks = [block for document in DOCUMENTS for block in _blocks(document)]
+    return [block for block in all_blocks if block.language == language] if language else all_blocks
 
 
 def _blocks(document: Path) -> Iterator[Block]:
@@ -50,7 +50,7 @@ def _blocks(document: Path) -> Iterator[Block]:
 
 
 def inline() -> Iterator[tuple[str, str]]:
-    """Gives the pieces of code within sentences, each with the name of its document."""
+    """Yield the document name and text of each inline code span."""
     for document in DOCUMENTS:
         prose = re.sub(r"^```.*?^```$", "", document.read_text(), flags=re.M | re.S)
         for code in re.findall(r"`([^`]+)`", prose):
@@ -58,8 +58,8 @@ def inline() -> Iterator[tuple[str, str]]:
 
 
 def commands(text: str) -> list[Said]:
-    """Takes the lines of a shell apart into simple commands, also those within `$(...)`."""
-    found = []
+    """Split shell text into simple commands, including those in `$(...)`."""
+    parsed = []
     for line in text.replace("\\\n", " ").splitlines():
         words: list[str] = []
         output = ""
@@ -68,7 +68,7 @@ def commands(text: str) -> list[Said]:
         for token in [*lexer, ";"]:
             if token in OPERATORS:
                 if words:
-                    found.append(Said(tuple(words), output))
+                    parsed.append(Said(tuple(words), output))
                 words = []
                 output = ""
             elif words and words[-1] in REDIRECTS:
@@ -76,4 +76,4 @@ def commands(text: str) -> list[Said]:
                 output = token
             else:
                 words.append(token)
-    return found
+    return parsed

@@ -1,4 +1,4 @@
-"""Pages that name tests name those that there are; docs/conformance-live.md has every call that our clients make."""
+"""Check that tests cited in the docs exist, and that docs/conformance-live.md lists every client API call."""
 
 from __future__ import annotations
 
@@ -14,32 +14,32 @@ TALOS_CLIENT = (ROOT / "src/meshlab/live/talos/client.py").read_text()
 @pytest.mark.parametrize("page", ["conformance-live.md", "threat-model.md", "accuracy.md"])
 def test_each_test_that_is_named_exists(page: str) -> None:
     files = (ROOT / "tests").rglob("test_*.py")
-    there = {name for file in files for name in re.findall(r"def (test_\w+)", file.read_text())}
-    named = set(re.findall(r"`(test_\w+)`", (ROOT / "docs" / page).read_text()))
-    assert len(named) > 10 and not named - there
+    defined = {name for file in files for name in re.findall(r"def (test_\w+)", file.read_text())}
+    cited = set(re.findall(r"`(test_\w+)`", (ROOT / "docs" / page).read_text()))
+    assert len(cited) > 10 and not cited - defined
 
 
 def test_each_call_to_talos_has_a_row() -> None:
-    """A call is named by a text that is one capitalised word, first or after what it is a call of."""
+    """An RPC name is a capitalized string literal in the first or second argument of a call helper."""
     calls = set(
         re.findall(
             r'(?:_one|_bytes|_parts|_call|_stream|send_stream)\((?:[\w.]+, )?"([A-Z]\w+)"', TALOS_CLIENT
         )
     )
-    shown = set(re.findall(r"`(?:State\.)?([A-Z]\w+)`", PAGE))
-    assert len(calls) > 20 and not calls - shown
+    documented = set(re.findall(r"`(?:State\.)?([A-Z]\w+)`", PAGE))
+    assert len(calls) > 20 and not calls - documented
 
 
 def test_each_call_to_aws_has_a_row() -> None:
     sources = "".join(file.read_text() for file in (ROOT / "src/meshlab/live/aws").glob("*.py"))
     services = "ec2|iam|kms|sts|service-quotas|resourcegroupstaggingapi|cloudtrail|autoscaling|ssm"
     calls = set(re.findall(rf'"(?:{services})",\s*"([a-z_]+)"', sources))
-    shown = set(re.findall(r"`([a-z]+_[a-z_]+)`", PAGE))
-    assert len(calls) > 40 and not calls - shown
+    documented = set(re.findall(r"`([a-z]+_[a-z_]+)`", PAGE))
+    assert len(calls) > 40 and not calls - documented
 
 
 def test_each_call_to_omni_has_a_row() -> None:
     client = (ROOT / "src/meshlab/live/omni/client.py").read_text()
     calls = set(re.findall(r'(?:_manage|_call)\((?:"cosi.resource.State", )?"([A-Z]\w+)"', client))
-    shown = set(re.findall(r"`(?:State\.)?([A-Z]\w+)`", PAGE.partition("## Omni")[2]))
-    assert len(calls) > 8 and not calls - shown
+    documented = set(re.findall(r"`(?:State\.)?([A-Z]\w+)`", PAGE.partition("## Omni")[2]))
+    assert len(calls) > 8 and not calls - documented

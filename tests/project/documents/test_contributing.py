@@ -1,4 +1,4 @@
-"""The worked examples of docs/contributing.md do what they say, entered in their tables as the text says."""
+"""Register and run the extension examples in docs/contributing.md."""
 
 from __future__ import annotations
 
@@ -28,23 +28,23 @@ TEXT = (ROOT / "docs" / "contributing.md").read_text(encoding="utf-8")
 
 
 def blocks(heading: str) -> list[dict[str, Any]]:
-    """Gives what each Python block under a heading defines."""
-    part = TEXT.split(f"### {heading}\n")[1].split("\n### ")[0]
-    found = []
-    for text in re.findall(r"```python\n(.*?)```", part, re.DOTALL):
-        names: dict[str, Any] = {"__name__": "example"}
-        exec(compile(text, heading, "exec"), names)
-        found.append(names)
-    return found
+    """Execute each Python block under a heading and return the namespaces."""
+    section = TEXT.split(f"### {heading}\n")[1].split("\n### ")[0]
+    namespaces = []
+    for text in re.findall(r"```python\n(.*?)```", section, re.DOTALL):
+        namespace: dict[str, Any] = {"__name__": "example"}
+        exec(compile(text, heading, "exec"), namespace)
+        namespaces.append(namespace)
+    return namespaces
 
 
 @pytest.fixture
 def isolate(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
-    example, its_test = blocks("Add a fault")
+    example, example_test = blocks("Add a fault")
     monkeypatch.setitem(kinds.KINDS, "isolate", example["Isolate"]())
     # The parser reads KINDS on import. Use a copy: a reload would replace exceptions that other modules catch.
-    its_test["parse_scenario"] = runpy.run_path(scenario_file.__file__)["parse_scenario"]
-    return its_test
+    example_test["parse_scenario"] = runpy.run_path(scenario_file.__file__)["parse_scenario"]
+    return example_test
 
 
 def test_a_kind_of_fault_is_its_file_and_a_line_in_the_table(isolate: dict[str, Any]) -> None:
@@ -54,9 +54,9 @@ def test_a_kind_of_fault_is_its_file_and_a_line_in_the_table(isolate: dict[str, 
 def test_a_notation_is_its_file_and_a_line_in_the_table(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    example, its_test = blocks("Add an importer")
+    example, example_test = blocks("Add an importer")
     monkeypatch.setattr(notations, "IMPORTERS", (example["Hosts"](), *notations.IMPORTERS))
-    its_test["test_a_list_of_hosts_gives_machines"](tmp_path)
+    example_test["test_a_list_of_hosts_gives_machines"](tmp_path)
 
 
 def test_a_rule_is_its_file_a_line_in_the_table_and_two_examples(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -67,30 +67,30 @@ def test_a_rule_is_its_file_a_line_in_the_table_and_two_examples(monkeypatch: py
     vars(module).update(rule)
     monkeypatch.setattr(rules, "RULES", (*rules.RULES, module))
     [example] = parse_yaml(re.findall(r"```yaml\n(behind.*?)```", TEXT, re.DOTALL)[0], "example").values()
-    found = {key: rules.review(examples.design(plain(example[key]))) for key in ("warning", "sound")}
-    assert [f.rule for f in found["warning"] if f.severity == "warning"] == ["behind-one-switch"]
-    assert [f.rule for f in found["sound"] if f.severity == "warning"] == []
+    findings = {key: rules.review(examples.design(plain(example[key]))) for key in ("warning", "sound")}
+    assert [f.rule for f in findings["warning"] if f.severity == "warning"] == ["behind-one-switch"]
+    assert [f.rule for f in findings["sound"] if f.severity == "warning"] == []
 
 
 def test_a_step_is_an_operation_and_its_place_in_the_plan(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    operation, planned, its_test = blocks("Add a plan step")
+    operation, planner, example_test = blocks("Add a plan step")
     monkeypatch.setitem(operations.OPERATIONS, "kubernetes.quiet", operation["Quiet"])
 
-    def with_the_step(draft: Draft) -> None:
+    def add_steps(draft: Draft) -> None:
         kubernetes_steps(draft)
-        planned["quiet"](draft)
+        planner["quiet"](draft)
 
     systems = [
-        replace(system, bring_up=with_the_step) if system.name == "kubernetes" else system
+        replace(system, bring_up=add_steps) if system.name == "kubernetes" else system
         for system in bringup.SYSTEMS
     ]
     monkeypatch.setattr(bringup, "SYSTEMS", tuple(systems))
-    its_test["test_pending_pods_are_reported"](tmp_path)
+    example_test["test_pending_pods_are_reported"](tmp_path)
 
 
 def test_a_reader_is_its_file_and_a_line_in_the_table() -> None:
-    example, its_test = blocks("Add a log parser")
-    its_test["READERS"] = (example["Notes"](), *READERS)
-    its_test["test_a_note_names_its_component"]()
+    example, example_test = blocks("Add a log parser")
+    example_test["READERS"] = (example["Notes"](), *READERS)
+    example_test["test_a_note_names_its_component"]()

@@ -1,4 +1,4 @@
-"""What README and docs/ show can be typed: every command and snippet runs here, or is parsed where it cannot run."""
+"""Run the commands and snippets in the README and docs/, or parse those that cannot run here."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from meshlab.commands.incidents.group import USUAL
 from meshlab.live.target import Patience, Target
 from support.e2e_cluster import moved_reference
 
-# Kernels are compiled at their first use, on a busy machine for minutes.
+# Kernels compile on first use, which can take minutes on a busy machine.
 pytestmark = pytest.mark.timeout(900)
 LANGUAGES = {"sh", "dockerfile", "python", "yaml", "json", "toml", "diff", "mermaid", "text"}
 ONLY_PARSED = {
@@ -55,7 +55,7 @@ ONLY_PARSED = {
     "--live": "asks a running cluster; tests/provision/test_adopt.py",
     "--scheduler": "needs a Dask cluster; tests/availability/test_sampling_scheduler.py",
 }
-"""Commands and options of meshlab that documents and `--help` show and that are not run here, and why."""
+"""Documented commands and options that are not run here, with the reason."""
 OTHER_PROGRAMS = {
     "make": "minutes; that the target exists is tested",
     "pip": "installs; that the extra exists is tested",
@@ -80,37 +80,37 @@ ALWAYS_SMALL = {
 }
 SMALL_WHERE_GIVEN = {"--half-width": "50%", "--samples": "1000"}
 EVERYTHING_VARIED = ("--vary", "masters=3")
-"""In place of a search over everything that applies."""
+"""Replaces the default search over all design options."""
 
 
 def small(words: Sequence[str]) -> list[str]:
-    """Gives the words of a command with settings under which it takes seconds at most."""
+    """Append options that make a command finish in seconds."""
     command, *rest = words
-    more = list(ALWAYS_SMALL.get(command, ()))
+    overrides = list(ALWAYS_SMALL.get(command, ()))
     for option, value in SMALL_WHERE_GIVEN.items():
-        if option in rest and option not in more:
-            more += [option, value]
+        if option in rest and option not in overrides:
+            overrides += [option, value]
     if command == "explore" and "--vary" not in rest:
-        more += EVERYTHING_VARIED
-    return [command, *rest, *more]
+        overrides += EVERYTHING_VARIED
+    return [command, *rest, *overrides]
 
 
 def only_parsed(words: Sequence[str]) -> set[str]:
-    """Gives which entries of ONLY_PARSED keep a command from being run."""
+    """Return the entries of `ONLY_PARSED` that apply to a command."""
     return {word for word in words if word in ONLY_PARSED and (word == words[0] or word.startswith("--"))}
 
 
 def to_run(block: Block) -> list[Said]:
-    """Gives the commands of a block that are run: meshlab's, and Python's while nothing before it was left out."""
+    """Return a block's runnable commands. Python commands run only if nothing before them was skipped."""
     run = []
-    left_out = False
-    for said in commands(block.text):
-        ours = said.words[0] == "meshlab" and not only_parsed(said.words[1:])
-        python = said.words[0] == "python" and said.words[1:3] != ("-m", "venv")
-        if ours or said.words[0] == "cd" or (python and not left_out):
-            run.append(said)
+    skipped_any = False
+    for shell_command in commands(block.text):
+        is_runnable = shell_command.words[0] == "meshlab" and not only_parsed(shell_command.words[1:])
+        python = shell_command.words[0] == "python" and shell_command.words[1:3] != ("-m", "venv")
+        if is_runnable or shell_command.words[0] == "cd" or (python and not skipped_any):
+            run.append(shell_command)
         else:
-            left_out = True
+            skipped_any = True
     return run
 
 
@@ -119,7 +119,7 @@ RUNNABLE = [block for block in SHELL if to_run(block)]
 
 
 def the_block(language: str, words: str) -> Block:
-    """Gives the one block of a language that has these words."""
+    """Return the only block in `language` that contains `words`."""
     [block] = [block for block in blocks(language) if words in block.text]
     return block
 
@@ -162,9 +162,9 @@ TREE = """<opsa-mef>
 
 @pytest.fixture
 def run(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]) -> Callable[[Said], str]:
-    """Runs one command as a reader types it, meshlab's in this process, and gives what it printed."""
+    """A function that runs a command and returns its stdout. meshlab runs in-process."""
 
-    def one(said: Said) -> str:
+    def run_command(said: Said) -> str:
         program, *rest = said.words
         if program == "cd":
             os.chdir(*rest)
@@ -173,17 +173,17 @@ def run(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]) -> C
             return subprocess.run([sys.executable, *rest], check=True, capture_output=True, text=True).stdout
         monkeypatch.setattr(sys, "argv", ["meshlab", *small(rest)])
         capfd.readouterr()
-        with pytest.raises(SystemExit) as left:
+        with pytest.raises(SystemExit) as exit_info:
             cli.main()
         out, err = capfd.readouterr()
-        # The reference design has an error on purpose, which a review ends with.
-        fine = (0, 1) if rest[:1] == ["review"] else (0,)
-        assert left.value.code in fine, f"{' '.join(said.words)}\n{err[-2000:]}"
+        # The reference design has a deliberate error, so `review` exits with 1.
+        allowed_codes = (0, 1) if rest[:1] == ["review"] else (0,)
+        assert exit_info.value.code in allowed_codes, f"{' '.join(said.words)}\n{err[-2000:]}"
         if said.output:
             Path(said.output).write_text(out)
         return out
 
-    return one
+    return run_command
 
 
 def test_every_block_says_its_language() -> None:
@@ -199,12 +199,12 @@ def test_no_command_stands_outside_of_a_block(document: Path) -> None:
 @pytest.mark.parametrize("block", SHELL, ids=lambda block: block.name)
 def test_every_command_is_one_that_exists(block: Block) -> None:
     subprocess.run(["bash", "-n"], input=block.text, check=True, text=True, capture_output=True)
-    for said in commands(block.text):
-        exists(said.words)
+    for shell_command in commands(block.text):
+        exists(shell_command.words)
 
 
 def exists(words: Sequence[str]) -> None:
-    """Fails unless the program and what it is asked for are there; for meshlab, unless it understands the words."""
+    """Check that a command's program and target exist, and that meshlab arguments parse."""
     name, *rest = words
     if name == "meshlab":
         assert parse(rest) in known_commands(), "use the current name, not a hidden alias"
@@ -223,12 +223,11 @@ def exists(words: Sequence[str]) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("block", RUNNABLE, ids=lambda block: block.name)
 def test_every_command_runs(block: Block, folder: Path, run: Callable[[Said], str]) -> None:
-    for said in to_run(block):
-        run(said)
+    for shell_command in to_run(block):
+        run(shell_command)
 
 
 def examples(name: str) -> list[tuple[str, ...]]:
-    """Gives the examples in the help of a command."""
     return [tuple(e.split()) for e in re.findall(r"Example: `(meshlab [^`]+)`", known_commands()[name].help)]
 
 
@@ -240,37 +239,37 @@ def test_every_example_of_a_help_runs(name: str, folder: Path, run: Callable[[Sa
 
 
 def test_what_is_only_parsed_is_shown_somewhere() -> None:
-    shown = [said.words for block in SHELL for said in commands(block.text)]
-    helped = [words for name in known_commands() for words in examples(name)]
-    assert set().union(*(only_parsed(words[1:]) for words in [*shown, *helped])) == set(ONLY_PARSED)
+    shown = [shell_command.words for block in SHELL for shell_command in commands(block.text)]
+    help_examples = [words for name in known_commands() for words in examples(name)]
+    assert set().union(*(only_parsed(words[1:]) for words in [*shown, *help_examples])) == set(ONLY_PARSED)
     assert {words[0] for words in shown} >= set(OTHER_PROGRAMS)
 
 
 def test_what_is_said_to_be_tested_elsewhere_is_there() -> None:
     named = re.findall(r"tests/[\w/.]+", " ".join((*ONLY_PARSED.values(), *OTHER_PROGRAMS.values())))
-    assert [place for place in named if not (ROOT / place).exists()] == []
+    assert [path for path in named if not (ROOT / path).exists()] == []
 
 
 def test_every_command_within_a_sentence_exists() -> None:
     known = known_commands()
-    everywhere = set(options(program())) | {"--help", "-h", "--json"}
-    wrong = []
+    global_options = set(options(program())) | {"--help", "-h", "--json"}
+    invalid = []
     for document, code in inline():
         words = code.split()
         if words[0] != "meshlab" or len(words) < 2 or not re.match(r"[a-z]", words[1]):
             continue
         name = next((n for n in (" ".join(words[1:3]), words[1], f"{words[1]} {USUAL}") if n in known), "")
         group = len(words) == 2 and any(words[1] in groups for groups in GROUPS.values())
-        given = {word for word in words[2:] if re.match(r"--?[a-z]", word)}
-        if not group and (not name or given - set(options(known[name])) - everywhere):
-            wrong.append(f"{document}: {code}")
-    assert wrong == []
+        flags = {word for word in words[2:] if re.match(r"--?[a-z]", word)}
+        if not group and (not name or flags - set(options(known[name])) - global_options):
+            invalid.append(f"{document}: {code}")
+    assert invalid == []
 
 
 def test_every_script_and_target_within_a_sentence_exists() -> None:
-    spoken = [code.split() for _, code in inline() if re.match(r"(python|make) [a-z]", code)]
-    assert spoken
-    for words in spoken:
+    mentioned = [code.split() for _, code in inline() if re.match(r"(python|make) [a-z]", code)]
+    assert mentioned
+    for words in mentioned:
         exists(words)
 
 

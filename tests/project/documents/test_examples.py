@@ -1,4 +1,4 @@
-"""Every example in a docstring does what stands below it."""
+"""Run the doctests in src/."""
 
 from __future__ import annotations
 

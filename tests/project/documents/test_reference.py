@@ -16,7 +16,9 @@ from meshlab.simulate.scenario.kinds.table import KINDS
 
 COMMANDS = commands()
 GROUPS = {name: command for name, command in program().commands.items() if hasattr(command, "commands")}
-HEADINGS = {"meshlab": program()} | {f"meshlab {name}": one for name, one in (COMMANDS | GROUPS).items()}
+HEADINGS = {"meshlab": program()} | {
+    f"meshlab {name}": command for name, command in (COMMANDS | GROUPS).items()
+}
 OPTION = re.compile(r"(?<![\w-])--?[a-z][a-z-]*")
 OTHER_PROGRAMS_OPTIONS = {"--bdd", "--probability", "-l", "--strict"}
 
@@ -37,7 +39,9 @@ def tables(page: str, level: str) -> dict[str, list[list[str]]]:
 
 
 def visible_options(command: Any) -> set[str]:
-    return set(options(command)) - {flag for one in command.params if one.hidden for flag in one.opts}
+    return set(options(command)) - {
+        flag for parameter in command.params if parameter.hidden for flag in parameter.opts
+    }
 
 
 def test_the_reference_has_every_command_and_no_other(pages: dict[str, str]) -> None:
@@ -53,25 +57,25 @@ def test_the_reference_has_arguments_options_and_defaults(name: str, pages: dict
     for flag, cell in listed.items():
         if default := options(command)[flag]:
             assert cell == f"`{default}`"
-    arguments = [one for one in command.params if one.param_type_name == "argument"]
+    arguments = [parameter for parameter in command.params if parameter.param_type_name == "argument"]
     assert len([row for row in rows if not row[0].startswith("`-")]) == len(arguments)
 
 
 def test_every_option_in_a_sentence_exists_under_that_name() -> None:
     known = EVERYWHERE.union(OTHER_PROGRAMS_OPTIONS, *map(visible_options, HEADINGS.values()))
-    ours = [
+    snippets = [
         (page, code) for page, code in inline() if code[0] == "-" or code.split()[0] in program().commands
     ]
-    assert len(ours) > 50
-    assert [(page, code) for page, code in ours if set(OPTION.findall(code)) - known] == []
+    assert len(snippets) > 50
+    assert [(page, code) for page, code in snippets if set(OPTION.findall(code)) - known] == []
 
 
 def test_the_reference_describes_every_spec_key(pages: dict[str, str]) -> None:
     schema = json_schema()
-    found = tables(pages["spec"], "##")
-    assert [row[0] for rows in found.values() for row in rows if not (row[1] and row[3])] == []
-    keys = {heading: {row[0].strip("`") for row in rows} for heading, rows in found.items()}
-    listed = [*keys.values(), *(own | keys["Common keys"] for own in keys.values())]
+    sections = tables(pages["spec"], "##")
+    assert [row[0] for rows in sections.values() for row in rows if not (row[1] and row[3])] == []
+    keys = {heading: {row[0].strip("`") for row in rows} for heading, rows in sections.items()}
+    listed = [*keys.values(), *(section_keys | keys["Common keys"] for section_keys in keys.values())]
     listed.append(keys["workloads"] | keys["applications"] | keys["Common keys"])
     for part in (schema, *schema["$defs"].values()):
         assert set(part["properties"]) in listed, part["title"]

@@ -1,4 +1,4 @@
-"""The searches that the capacity planning guide shows find a design."""
+"""Check that the design searches in the capacity planning guide give the documented result."""
 
 from __future__ import annotations
 
@@ -11,12 +11,15 @@ from documents import ROOT, blocks, commands
 from meshlab import cli
 
 SEARCHES = [
-    said.words[1:] for block in blocks("sh") for said in commands(block.text) if "--vary" in said.words
+    command.words[1:]
+    for block in blocks("sh")
+    for command in commands(block.text)
+    if "--vary" in command.words
 ]
 
 
 def as_explore(words: Sequence[str]) -> list[str]:
-    """Gives the search of a report as `explore` does it: without the page."""
+    """Convert a search command to the equivalent `explore` command, without an output file."""
     rest = ["reference" if word == "cluster.yaml" else word for word in words[1:]]
     if "-o" in rest:
         at = rest.index("-o")

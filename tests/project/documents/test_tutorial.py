@@ -1,4 +1,4 @@
-"""The numbers that the tutorial quotes are those that come out."""
+"""Check the tutorial's figures against computed results."""
 
 from __future__ import annotations
 
@@ -17,15 +17,22 @@ def test_what_is_down_after_a_lost_master() -> None:
     cluster = reference()
     scenario = load_scenario(ROOT / "data" / "scenarios" / "lose-master.yaml", cluster)
     services = simulate(cluster, scenario, replicates=100, seed=0).services
-    said = re.findall(
+    documented = re.findall(
         r"^([a-z-]+) +([\d.]+) +([\d.]+) +([\d.]+) +([\d.]+) +([\d.]+)$",
         next(block.text for block in blocks("text") if "availability" in block.text),
         re.M,
     )
-    down = {name: o for name, o in services.items() if o.mean}
-    assert said == [
-        (name, f"{o.mean:.1f}", f"{o.p05:.1f}", f"{o.p50:.1f}", f"{o.p95:.1f}", f"{o.availability:.6f}")
-        for name, o in down.items()
+    down = {name: outage for name, outage in services.items() if outage.mean}
+    assert documented == [
+        (
+            name,
+            f"{outage.mean:.1f}",
+            f"{outage.p05:.1f}",
+            f"{outage.p50:.1f}",
+            f"{outage.p95:.1f}",
+            f"{outage.availability:.6f}",
+        )
+        for name, outage in down.items()
     ]
     assert "The other five services stay available" in TEXT
     assert len(services) - len(down) == 5
@@ -41,8 +48,8 @@ def test_how_many_findings_the_review_has() -> None:
 def test_how_long_services_are_down_in_a_year() -> None:
     assert "6.6 minutes for etcd" in TEXT
     assert "about two hours for each chain" in TEXT
-    found = availability(reference())
-    minutes = {name: one.unavailability * 525_960 for name, one in found.items()}
+    results = availability(reference())
+    minutes = {name: result.unavailability * 525_960 for name, result in results.items()}
     assert f"{minutes['etcd']:.1f}" == "6.6"
     assert f"{minutes['mesh']:.0f} minutes for the mesh" in TEXT
     assert all(100 < minutes[chain] < 140 for chain in ("solana", "ethereum", "tron"))
