@@ -1,4 +1,4 @@
-"""What AWS remembers of a machine that somebody terminated, asked of the emulated cloud through ordinary boto3."""
+"""Test AWS evidence collection against the emulator through boto3."""
 
 from __future__ import annotations
 
@@ -23,15 +23,15 @@ __all__ = ["lab", "make_lab"]
 def test_who_ended_a_machine_is_known_from_what_aws_remembers(
     lab: Lab, cluster: Topology, tmp_path: Path
 ) -> None:
-    begun = time.time() - 1
+    started_at = time.time() - 1
     tags = [{"Key": "meshlab:cluster", "Value": cluster.name}, {"Key": "Name", "Value": "master-1"}]
-    of_instance = [{"ResourceType": "instance", "Tags": tags}]
-    instance = lab.launch(lab.net(), TagSpecifications=of_instance)
+    tag_specs = [{"ResourceType": "instance", "Tags": tags}]
+    instance = lab.launch(lab.net(), TagSpecifications=tag_specs)
     lab.end(instance)
     session = AwsSession("us-east-1", endpoint_url=lab.cloud.endpoint, credentials=lab.cloud.credentials)
-    found = collect(Sources(cluster, begun, aws=lambda: session), tmp_path / "bundle")
+    collection = collect(Sources(cluster, started_at, aws=lambda: session), tmp_path / "bundle")
     session.close()
-    outcomes = {one.file: one.outcome for one in found.results}
+    outcomes = {result.file: result.outcome for result in collection.results}
     assert outcomes == {
         "aws/cloudtrail.json": Outcome.GOT,
         "aws/scaling-activities.json": Outcome.EMPTY,
@@ -39,17 +39,17 @@ def test_who_ended_a_machine_is_known_from_what_aws_remembers(
         "aws/instance-status.json": Outcome.GOT,
         f"aws/console-{instance}.json": outcomes[f"aws/console-{instance}.json"],
     }
-    read = ingest([tmp_path / "bundle"], tmp_path / "incident", topology=cluster)
-    assert not any(tally.not_understood for tally in read.tallies.values())
-    ended = [row for row in rows(tmp_path / "incident") if "TerminateInstances" in row.text]
-    assert [(row.component, row.actor, row.keys["actor"]) for row in ended] == [
+    ingested = ingest([tmp_path / "bundle"], tmp_path / "incident", topology=cluster)
+    assert not any(tally.not_understood for tally in ingested.tallies.values())
+    terminations = [row for row in rows(tmp_path / "incident") if "TerminateInstances" in row.text]
+    assert [(row.component, row.actor, row.keys["actor"]) for row in terminations] == [
         ("master-1", "cloudtrail", "meshlab")
     ]
 
 
 def test_of_what_groups_of_instances_did_no_page_too_many_is_asked_for() -> None:
     now = datetime(2026, 11, 28, 3, tzinfo=UTC)
-    given: list[int] = []
+    fetched: list[int] = []
 
     class Session:
         def each_row(self, *of: str, **params: Any) -> Iterator[dict[str, Any]]:
@@ -59,16 +59,16 @@ def test_of_what_groups_of_instances_did_no_page_too_many_is_asked_for() -> None
                 "StatusCode": "MidLifecycleAction",
             }
             for hours in range(1, 9):
-                given.append(hours)
+                fetched.append(hours)
                 yield {
                     "ActivityId": str(hours),
                     "StartTime": now - timedelta(hours=hours),
                     "StatusCode": "Successful",
                 }
 
-    found = trail.activities(Session(), now - timedelta(hours=2.5))  # type: ignore[arg-type]
-    assert [one["ActivityId"] for one in found] == ["stuck", "1", "2"]
-    assert given == [1, 2, 3]
+    activities = trail.activities(Session(), now - timedelta(hours=2.5))  # type: ignore[arg-type]
+    assert [activity["ActivityId"] for activity in activities] == ["stuck", "1", "2"]
+    assert fetched == [1, 2, 3]
 
 
 def test_iam_and_route53_events_are_collected_from_us_east_1_exactly_once(lab: Lab) -> None:

@@ -1,4 +1,4 @@
-"""A collection from the whole embedded cluster while the etcd of one master hangs: all others give what they have."""
+"""Test collection from a full emulated cluster while one etcd member hangs."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def embedded(moved: Topology, tmp_path_factory: pytest.TempPathFactory) -> Itera
 
 
 def member_and_leader(sources: Sources, machine: str) -> tuple[int, int]:
-    """The member of etcd on a machine, and whom it follows."""
+    """Return the IDs of a machine's etcd member and its leader."""
     assert sources.talos is not None
     with sources.talos(machine) as client:
         status = client.etcd_status()
@@ -63,10 +63,12 @@ def member_and_leader(sources: Sources, machine: str) -> tuple[int, int]:
 def collected(
     moved: Topology, embedded: Target, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Collected]:
-    """What there is while the etcd of master-1 hangs. Nobody's time runs out: the machine may have much else to do."""
+    """Evidence collected while etcd on master-1 is paused. Timeouts are raised for busy test hosts."""
     processes = lifecycle.status(embedded.directory)["processes"]
     (etcd,) = [
-        one["pid"] for one in processes if one["name"].startswith("etcd") and one["machine"] == "master-1"
+        process["pid"]
+        for process in processes
+        if process["name"].startswith("etcd") and process["machine"] == "master-1"
     ]
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(collecting, "ANSWER_S", PATIENCE_S)
@@ -85,18 +87,18 @@ def collected(
 
 
 def test_a_member_of_etcd_that_hangs_keeps_only_its_own_evidence_back(collected: Collected) -> None:
-    lacking = {
-        one.what
-        for one in collected.results
-        if one.outcome not in (Outcome.GOT, Outcome.EMPTY) and one.holder != "Omni"
+    missing = {
+        result.what
+        for result in collected.results
+        if result.outcome not in (Outcome.GOT, Outcome.EMPTY) and result.holder != "Omni"
     }
-    assert lacking == {
+    assert missing == {
         "etcd's members by master-1",
         "etcd's status by master-1",
         "etcd's alarms by master-1",
         "etcd's metrics on master-1",
     }
-    assert {one.holder for one in collected.results} >= {
+    assert {result.holder for result in collected.results} >= {
         "worker-3",
         "Kubernetes",
         "vault-2",
@@ -108,17 +110,19 @@ def test_a_member_of_etcd_that_hangs_keeps_only_its_own_evidence_back(collected:
 def test_what_is_collected_is_read_to_the_last_line_and_known_by_its_machine(
     collected: Collected, moved: Topology, tmp_path: Path
 ) -> None:
-    read = ingest([collected.folder], tmp_path / "incident", topology=moved)
-    assert len(read.tallies) > 100
-    poorly = {
+    ingested = ingest([collected.folder], tmp_path / "incident", topology=moved)
+    assert len(ingested.tallies) > 100
+    poorly_parsed = {
         name: tally.listed[:3]
-        for name, tally in read.tallies.items()
+        for name, tally in ingested.tallies.items()
         if tally.not_understood > 0.01 * (tally.lines - tally.blank)
     }
-    assert poorly == {}
-    asked = {one.holder for one in collected.results}
-    assert {one.why.partition(" as ")[0] for one in read.not_read if one.name not in asked} <= {"is the same"}
+    assert poorly_parsed == {}
+    source_names = {result.holder for result in collected.results}
+    assert {
+        result.why.partition(" as ")[0] for result in ingested.not_read if result.name not in source_names
+    } <= {"is the same"}
     for machine in moved.machines:
-        files = [name for name in read.tallies if machine.name in name]
+        files = [name for name in ingested.tallies if machine.name in name]
         assert len(files) > 10
         assert {about(name)[0].get("machine", machine.name) for name in files} == {machine.name}

@@ -1,4 +1,4 @@
-"""Collecting from emulated machines with real etcd: the election's own words, dated, with their raft term."""
+"""Test collection from emulated Talos machines that run real etcd."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ from support.clock import PATIENCE_S
 def test_collected_evidence_tells_the_election_after_a_lost_leader_and_is_read_to_the_last_line(
     tmp_path: Path, cluster: Topology
 ) -> None:
-    async def story() -> None:
-        begun = time.time()
+    async def run_scenario() -> None:
+        started_at = time.time()
         async with machines(tmp_path / "site", shared_bundle(), 21, network=network(2)) as site:
             await founded(site)
-            old, before, ids = await led(site, set(MASTERS))
+            old, old_term, ids = await led(site, set(MASTERS))
             await site.site.machines[old].power_off()
-            left = set(MASTERS) - {old}
-            new, term, _ = await led(site, left, after=before)
+            survivors = set(MASTERS) - {old}
+            new, term, _ = await led(site, survivors, after=old_term)
             topology = cluster.without("dc-1")
             for name in MASTERS:
                 address = site.site.machines[name].hardware.address
@@ -50,10 +50,10 @@ def test_collected_evidence_tells_the_election_after_a_lost_leader_and_is_read_t
             sources = Sources(
                 topology, quiet=frozenset({old}), talos=talos, etcd=(lambda: shared_bundle().etcd, loopback)
             )
-            found = await asyncio.to_thread(collect, sources, folder)
-        assert found.missing == (f"all of {old}: the machine is unresponsive",)
-        files = {path.relative_to(folder).as_posix() for path in found.files}
-        for name in left:
+            collection = await asyncio.to_thread(collect, sources, folder)
+        assert collection.missing == (f"all of {old}: the machine is unresponsive",)
+        files = {path.relative_to(folder).as_posix() for path in collection.files}
+        for name in survivors:
             assert {about(file)[0]["machine"] for file in files if name in file} == {name}
             assert files >= {
                 f"etcd-{name}.log",
@@ -67,9 +67,9 @@ def test_collected_evidence_tells_the_election_after_a_lost_leader_and_is_read_t
                 f"{name}/service-logs/kubelet.log",
             }
 
-        read = ingest([folder], tmp_path / "incident", topology=topology)
-        assert read.tallies.keys() == files
-        assert {name: tally.listed for name, tally in read.tallies.items() if tally.not_understood} == {}
+        ingested = ingest([folder], tmp_path / "incident", topology=topology)
+        assert ingested.tallies.keys() == files
+        assert {name: tally.listed for name, tally in ingested.tallies.items() if tally.not_understood} == {}
 
         rows = gather([folder], tmp_path / "read", given=ids).incident.rows
         (election,) = [row for row in rows if row.kind == "election" and row.keys["term"] == term]
@@ -78,28 +78,28 @@ def test_collected_evidence_tells_the_election_after_a_lost_leader_and_is_read_t
         file, number = election.evidence.rsplit(":", 1)
         line = json.loads((folder / file).read_text().splitlines()[int(number) - 1])
         assert line["msg"].endswith(f"became leader at term {term}")
-        assert begun - 1 < election.t_lo <= election.t_hi < time.time() + 1
+        assert started_at - 1 < election.t_lo <= election.t_hi < time.time() + 1
 
         known = {
             row.component: row for row in rows if row.kind == "leader-known" and row.keys["term"] == term
         }
-        assert set(known) == left
+        assert set(known) == survivors
         assert all(ids[row.keys["leader"]] == new for row in known.values())
-        lost = [row for row in rows if row.kind == "leader-lost" and row.t_lo > begun]
-        assert {row.component for row in lost if ids[row.keys["old"]] == old} == left
+        lost = [row for row in rows if row.kind == "leader-lost" and row.t_lo > started_at]
+        assert {row.component for row in lost if ids[row.keys["old"]] == old} == survivors
         campaigns = [row for row in rows if row.kind == "campaign" and row.component == new]
         assert any(row.keys["term"] == term for row in campaigns)
 
-        for name in left:
+        for name in survivors:
             events = [row for row in rows if row.source == f"machined-{name}.json"]
             assert {row.component for row in events} == {name}
-            assert all(begun - 2 < row.t_lo < row.t_hi < time.time() + 3 for row in events)
+            assert all(started_at - 2 < row.t_lo < row.t_hi < time.time() + 3 for row in events)
 
-    asyncio.run(story())
+    asyncio.run(run_scenario())
 
 
 def test_the_stage_of_a_machine_in_maintenance_mode_is_collected(tmp_path: Path, cluster: Topology) -> None:
-    async def story() -> None:
+    async def run_scenario() -> None:
         async with machines(tmp_path / "site", shared_bundle(), 22, network=network(2)) as site:
             machine = site.machine("master-1", 11)
             await machine.power_on()
@@ -112,5 +112,5 @@ def test_the_stage_of_a_machine_in_maintenance_mode_is_collected(tmp_path: Path,
             )
             await asyncio.to_thread(collect, sources, tmp_path / "logs")
 
-    asyncio.run(story())
+    asyncio.run(run_scenario())
     assert "stage: maintenance" in (tmp_path / "logs/master-1/resources/MachineStatuses.yaml").read_text()

@@ -1,4 +1,4 @@
-"""What each collector asks for, and how it is written down, with stand-ins of those who are asked."""
+"""Test the requests and output files of each collector, using fake clients."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ Answer = Callable[[dict[str, str]], object]
 
 
 class Door:
-    """An API server that answers by a table: path to what it says to a query."""
+    """A client that maps each path to a fixed response or to a function of the query."""
 
     def __init__(self, answers: Mapping[str, Answer | object]) -> None:
         self._answers = answers
@@ -45,23 +45,23 @@ class Door:
     def ask(
         self, method: str, path: str, body: object = None, *, headers: Any = (), patience_s: float = 0.0
     ) -> Reply:
-        assert method == "GET" and body is None  # a collection changes nothing
+        assert method == "GET" and body is None  # collection must be read-only
         return self.read(path, headers=dict(headers))
 
     def read(self, path: str, endpoint: str = "", headers: Any = ()) -> Reply:
         parts = urlsplit(path)
         query = {name: values[0] for name, values in parse_qs(parts.query).items()}
         self.asked.append((parts.path, {**query, **dict(headers)}))
-        found = self._answers.get(parts.path)
-        said = found(query) if callable(found) else found
-        if said is None:
-            said = {"kind": "Status", "apiVersion": "v1", "message": "not found", "code": 404}
-            return Reply("master-1", 404, json.dumps(said).encode())
-        return Reply("master-1", 200, said if isinstance(said, bytes) else json.dumps(said).encode())
+        result = self._answers.get(parts.path)
+        payload = result(query) if callable(result) else result
+        if payload is None:
+            payload = {"kind": "Status", "apiVersion": "v1", "message": "not found", "code": 404}
+            return Reply("master-1", 404, json.dumps(payload).encode())
+        return Reply("master-1", 200, payload if isinstance(payload, bytes) else json.dumps(payload).encode())
 
 
 def outcomes(collected: Collected) -> dict[str, Outcome]:
-    return {one.file or one.what: one.outcome for one in collected.results}
+    return {entry.file or entry.what: entry.outcome for entry in collected.results}
 
 
 def lines(file: Path) -> list[dict[str, Any]]:
@@ -81,23 +81,23 @@ def test_lists_are_followed_to_their_last_page_and_each_object_has_its_kind(
         }
 
     collect(Sources(cluster, door=lambda: Door({"/api/v1/events": events})), tmp_path)
-    found = lines(tmp_path / "kubernetes-events.json")
-    assert [one["metadata"]["name"] for one in found] == ["event-0", "event-1", "event-2"]
-    assert {(one["kind"], one["apiVersion"]) for one in found} == {("Event", "v1")}
+    result = lines(tmp_path / "kubernetes-events.json")
+    assert [entry["metadata"]["name"] for entry in result] == ["event-0", "event-1", "event-2"]
+    assert {(entry["kind"], entry["apiVersion"]) for entry in result} == {("Event", "v1")}
 
 
 def test_pods_of_a_machine_that_only_the_api_reaches_are_read_through_it(
     cluster: Topology, tmp_path: Path
 ) -> None:
-    """The log of the container before is there only where one ended."""
+    """The previous log is fetched only for a container that has terminated before."""
 
-    def silent(machine: str) -> Any:
+    def fail_to_connect(machine: str) -> Any:
         raise TalosError("UNAVAILABLE", "no answer", machine, silent=True)
 
-    ended = {"name": "vault", "lastState": {"terminated": {"exitCode": 137}}}
-    pod = {"metadata": {"name": "vault-0"}, "status": {"containerStatuses": [ended, {"name": "agent"}]}}
+    terminated = {"name": "vault", "lastState": {"terminated": {"exitCode": 137}}}
+    pod = {"metadata": {"name": "vault-0"}, "status": {"containerStatuses": [terminated, {"name": "agent"}]}}
     ready = {"status": {"conditions": [{"type": "Ready", "status": "True"}]}}
-    door = Door(
+    api_client = Door(
         {
             "/api/v1/nodes/master-1": ready,
             "/api/v1/namespaces/kube-system/pods": {"items": []},
@@ -110,7 +110,7 @@ def test_pods_of_a_machine_that_only_the_api_reaches_are_read_through_it(
             ),
         }
     )
-    found = collect(Sources(cluster, NOW, talos=silent, door=lambda: door), tmp_path)
+    result = collect(Sources(cluster, NOW, talos=fail_to_connect, door=lambda: api_client), tmp_path)
     logs = {file.relative_to(tmp_path).as_posix(): file.read_text() for file in tmp_path.rglob("*.log")}
     folder = "master-1/namespaces/vault/v1/pod/vault-0"
     since = datetime.fromtimestamp(NOW, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
@@ -119,13 +119,13 @@ def test_pods_of_a_machine_that_only_the_api_reaches_are_read_through_it(
         f"{folder}/vault/previous.log": "vault before\n",
         f"{folder}/agent/current.log": f"agent {since}\n",
     }
-    assert outcomes(found)["all of master-1"] is Outcome.SILENT
-    assert outcomes(found)["all of pods on master-2"] is Outcome.SILENT  # its kubelet is not heard of either
+    assert outcomes(result)["all of master-1"] is Outcome.SILENT
+    assert outcomes(result)["all of pods on master-2"] is Outcome.SILENT  # its kubelet is also unreachable
 
 
 def test_vault_is_asked_more_with_a_token_which_no_proxy_sees(cluster: Topology, tmp_path: Path) -> None:
     proxy = "/api/v1/namespaces/vault/pods/https:vault-0:8200/proxy/v1/sys"
-    door = Door(
+    api_client = Door(
         {f"{proxy}/health": {"initialized": True, "sealed": True, "standby": True, "version": "2.7.2"}}
     )
     node = {
@@ -140,18 +140,18 @@ def test_vault_is_asked_more_with_a_token_which_no_proxy_sees(cluster: Topology,
             raise VaultError("sealed" if pod == "vault-0" else "unreachable", "no", pod)
         return {"nodes": [node]}
 
-    found = outcomes(collect(Sources(cluster, door=lambda: door, vault=lambda: as_root), tmp_path))
+    result = outcomes(collect(Sources(cluster, door=lambda: api_client, vault=lambda: as_root), tmp_path))
     assert lines(tmp_path / "health/vault-0.txt")[0]["sealed"] is True
-    assert (found["raft/vault-0.txt"], found["raft/vault-1.txt"]) == (Outcome.REFUSED, Outcome.SILENT)
-    assert not any("X-Vault-Token" in (headers or ()) for _, headers in door.asked)
+    assert (result["raft/vault-0.txt"], result["raft/vault-1.txt"]) == (Outcome.REFUSED, Outcome.SILENT)
+    assert not any("X-Vault-Token" in (headers or ()) for _, headers in api_client.asked)
 
-    read = ingest([tmp_path], tmp_path.parent / "incident")
+    ingested = ingest([tmp_path], tmp_path.parent / "incident")
     assert not any(
-        read.tallies[name].not_understood for name in ("health/vault-0.txt", "members/vault-0.txt")
+        ingested.tallies[name].not_understood for name in ("health/vault-0.txt", "members/vault-0.txt")
     )
 
-    nobody = collect(Sources(cluster, door=lambda: door), tmp_path.parent / "open")
-    assert {one.file for one in nobody.results if one.holder == "vault-0"} == {
+    without_token = collect(Sources(cluster, door=lambda: api_client), tmp_path.parent / "open")
+    assert {entry.file for entry in without_token.results if entry.holder == "vault-0"} == {
         "health/vault-0.txt",
         "seal/vault-0.txt",
     }
@@ -195,16 +195,16 @@ def test_an_unregistered_log_is_empty_but_other_unknown_errors_are_reported(
     client = SimpleNamespace(
         patient=lambda _: client, close=lambda: None, log_names=lambda: ["etcd"], read_log=read_log
     )
-    found = collect(
+    result = collect(
         Sources(Topology("one", [cluster.machine("worker-1")]), talos=lambda name: client), tmp_path
     )
-    assert [one.outcome for one in found.results if one.file == "etcd-worker-1.log"] == [outcome]
+    assert [entry.outcome for entry in result.results if entry.file == "etcd-worker-1.log"] == [outcome]
 
 
 def test_events_are_listened_to_for_longer_where_they_come_late(
     cluster: Topology, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """On a slow way the first look ends while they still come: a part of them is not taken for all."""
+    """The first attempt times out while events still arrive, so its result is incomplete."""
     clock = HandClock()
     monkeypatch.setattr(machines, "monotonic", clock.now)
     event = MachineEvent("d5b0", "", "RestartEvent", machine_pb2.RestartEvent(cmd=1))
@@ -231,13 +231,13 @@ def test_events_that_came_before_the_stream_broke_are_kept(cluster: Topology, tm
         patient=lambda _: client, close=lambda: None, log_names=lambda: [], events=events
     )
     sources = Sources(Topology("one", [cluster.machine("master-1")]), talos=lambda name: client)
-    found = outcomes(collect(sources, tmp_path))
-    assert found["machined-master-1.json"] is Outcome.CUT_SHORT
+    result = outcomes(collect(sources, tmp_path))
+    assert result["machined-master-1.json"] is Outcome.CUT_SHORT
     assert len(lines(tmp_path / "machined-master-1.json")) == 1
 
 
 class Omni:
-    """Omni as its client gives it; its audit log is closed to whoever asks."""
+    """An Omni client that denies access to the audit log."""
 
     def __enter__(self) -> Omni:
         return self
@@ -252,41 +252,52 @@ class Omni:
 
     def of(self, kind: str) -> Resource:
         labels = {"omni.sidero.dev/cluster": "hybrid"}
-        made = datetime(2026, 11, 28, 3, tzinfo=UTC)
+        created = datetime(2026, 11, 28, 3, tzinfo=UTC)
         return Resource(
-            "default", kind, "m-1", "3", "running", "", labels, {}, made, made, None, "connected: false\n"
+            "default",
+            kind,
+            "m-1",
+            "3",
+            "running",
+            "",
+            labels,
+            {},
+            created,
+            created,
+            None,
+            "connected: false\n",
         )
 
     def audit_log(self, first: date) -> Iterator[bytes]:
         raise OmniError("PERMISSION_DENIED", f"nobody reads it since {first}", "ReadAuditLog")
 
     def machine_log(self, machine: str) -> Iterator[bytes]:
-        said = {"msg": "it is cold", "talos-level": "warn", "talos-service": "kubelet"}
-        yield json.dumps({**said, "talos-time": "2026-11-28T03:00:01Z"}).encode() + b"\n"
+        payload = {"msg": "it is cold", "talos-level": "warn", "talos-service": "kubelet"}
+        yield json.dumps({**payload, "talos-time": "2026-11-28T03:00:01Z"}).encode() + b"\n"
 
 
 def test_omni_gives_the_logs_of_machines_that_are_silent_now(cluster: Topology, tmp_path: Path) -> None:
-    found = collect(Sources(cluster, NOW, omni=Omni), tmp_path)  # type: ignore[arg-type]
-    assert outcomes(found)["omni/audit-log.json"] is Outcome.REFUSED
-    read = ingest([tmp_path], tmp_path.parent / "incident")
-    assert set(read.tallies) == {
+    result = collect(Sources(cluster, NOW, omni=Omni), tmp_path)  # type: ignore[arg-type]
+    assert outcomes(result)["omni/audit-log.json"] is Outcome.REFUSED
+    ingested = ingest([tmp_path], tmp_path.parent / "incident")
+    assert set(ingested.tallies) == {
         "omni/machine-logs/m-1.log",
         "omni/resources/ClusterMachineStatuses.omni.sidero.dev.yaml",
         "omni/resources/ClusterStatuses.omni.sidero.dev.yaml",
         "omni/resources/MachineStatuses.omni.sidero.dev.yaml",
     }
-    assert not any(tally.not_understood for tally in read.tallies.values())
+    assert not any(tally.not_understood for tally in ingested.tallies.values())
 
 
 def test_prometheus_is_asked_for_series_over_the_time_and_each_has_its_name(
     cluster: Topology, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    asked: dict[str, tuple[float, float, float]] = {}
+    ranges: dict[str, tuple[float, float, float]] = {}
 
     def answer(url: str, headers: object, timeout_s: float) -> tuple[int, bytes]:
         form = {name: value for name, [value] in parse_qs(urlsplit(url).query).items()}
         query = form["query"]
-        since, until, _ = asked[query] = float(form["start"]), float(form["end"]), float(form["step"])
+        since, until, _ = ranges[query] = float(form["start"]), float(form["end"]), float(form["step"])
         if query == "up":
             return 503, b""
         values = [[since, "1"], [until, "0"]] if query == "etcd_server_has_leader" else []
@@ -299,12 +310,12 @@ def test_prometheus_is_asked_for_series_over_the_time_and_each_has_its_name(
 
     monkeypatch.setattr("meshlab.prometheus.client.direct_get", answer)
     sources = Sources(cluster, NOW - 86_400, NOW, prometheus="http://prometheus:9090")
-    found = outcomes(collect(sources, tmp_path))
-    assert found["prometheus/etcd_server_has_leader.json"] is Outcome.GOT
-    assert found["prometheus/up.json"] is Outcome.REFUSED
-    assert found["prometheus/node_vmstat_oom_kill.json"] is Outcome.EMPTY
-    assert asked["up"] == pytest.approx((NOW - 86_400, NOW, 43.2), abs=0.001)
-    disk = next(query for query in asked if "wal_fsync" in query)
+    result = outcomes(collect(sources, tmp_path))
+    assert result["prometheus/etcd_server_has_leader.json"] is Outcome.GOT
+    assert result["prometheus/up.json"] is Outcome.REFUSED
+    assert result["prometheus/node_vmstat_oom_kill.json"] is Outcome.EMPTY
+    assert ranges["up"] == pytest.approx((NOW - 86_400, NOW, 43.2), abs=0.001)
+    disk = next(query for query in ranges if "wal_fsync" in query)
     assert '"__name__", "etcd_disk_wal_fsync_duration_seconds:p99"' in disk
 
 
@@ -313,12 +324,12 @@ def test_files_that_a_person_has_beside_are_unpacked_and_masked(cluster: Topolog
     (tmp_path / "flow.log.gz").write_bytes(gzip.compress(flow))
     (tmp_path / "audit.log").write_bytes(b'{"password": "correct-horse"}\n')
     (tmp_path / "shot.png").write_bytes(b"\x89PNG\r\n\x1a\n" + bytes(99))
-    given = tuple(tmp_path / name for name in ("flow.log.gz", "audit.log", "shot.png", "gone.log"))
-    found = collect(Sources(cluster, given=given), tmp_path / "bundle")
+    paths = tuple(tmp_path / name for name in ("flow.log.gz", "audit.log", "shot.png", "gone.log"))
+    result = collect(Sources(cluster, given=paths), tmp_path / "bundle")
     assert (tmp_path / "bundle/given/flow.log").read_bytes() == flow
     assert (tmp_path / "bundle/given/audit.log").read_bytes() == b'{"password": "xxxxxxxxxxxxx"}\n'
-    why = {one.file: one.why for one in found.results if one.outcome is Outcome.REFUSED}
-    assert "is an image" in why["given/shot.png"] and "No such file" in why["given/gone.log"]
+    reasons = {entry.file: entry.why for entry in result.results if entry.outcome is Outcome.REFUSED}
+    assert "is an image" in reasons["given/shot.png"] and "No such file" in reasons["given/gone.log"]
 
 
 def test_of_our_journal_only_what_was_done_since_is_kept(cluster: Topology, tmp_path: Path) -> None:
@@ -328,17 +339,19 @@ def test_of_our_journal_only_what_was_done_since_is_kept(cluster: Topology, tmp_
         journal.add("run-1", "aws/vpc", Kind.INTENT)
         journal.add("run-1", "aws/gateway", Kind.INTENT)
     collect(Sources(cluster, NOW, journal=path), tmp_path / "bundle")
-    assert [one["step"] for one in lines(tmp_path / "bundle/journal.json")] == ["aws/gateway"]
+    assert [entry["step"] for entry in lines(tmp_path / "bundle/journal.json")] == ["aws/gateway"]
 
 
 def test_machines_that_do_not_answer_are_told_and_stop_nothing(cluster: Topology, tmp_path: Path) -> None:
-    def deaf(machine: str) -> Any:
+    def time_out(machine: str) -> Any:
         raise TalosError("DEADLINE_EXCEEDED", "no answer", machine, "LogsContainers", silent=True)
 
     with Journal(tmp_path / "journal.sqlite") as journal:
         journal.add("run-1", "reboot", Kind.INTENT)
-    sources = Sources(cluster, talos=deaf, quiet=frozenset({"worker-3"}), journal=tmp_path / "journal.sqlite")
-    found = collect(sources, tmp_path / "bundle")
-    assert [file.name for file in found.files] == ["journal.json"]
-    assert "all of worker-3: the machine is unresponsive" in found.missing
-    assert "all of master-2: master-2: LogsContainers: no answer (DEADLINE_EXCEEDED)" in found.missing
+    sources = Sources(
+        cluster, talos=time_out, quiet=frozenset({"worker-3"}), journal=tmp_path / "journal.sqlite"
+    )
+    result = collect(sources, tmp_path / "bundle")
+    assert [file.name for file in result.files] == ["journal.json"]
+    assert "all of worker-3: the machine is unresponsive" in result.missing
+    assert "all of master-2: master-2: LogsContainers: no answer (DEADLINE_EXCEEDED)" in result.missing

@@ -1,4 +1,4 @@
-"""Every port takes connections and never answers, as a machine does whose processes are stopped."""
+"""Test collection when every port accepts connections but never responds, as with paused processes."""
 
 from __future__ import annotations
 
@@ -34,26 +34,26 @@ PLACE = f"{dialled(network(9))}.7.0"
 
 @pytest.fixture
 def hung(cluster: Topology, tmp_path: Path) -> Iterator[Target]:
-    """A target at which the kernel takes connections, and no program ever reads from one."""
-    with ExitStack() as opened:
+    """A target whose sockets listen but are never read."""
+    with ExitStack() as cleanup:
 
-        def listening(host: str, port: int) -> int:
-            server = opened.enter_context(socket.create_server((host, port), backlog=512))
+        def listen(host: str, port: int) -> int:
+            server = cleanup.enter_context(socket.create_server((host, port), backlog=512))
             return int(server.getsockname()[1])
 
         for number in range(1, 60):
             for port in (50000, 6443, 2379):
-                listening(PLACE.removesuffix("0") + str(number), port)
-        url = f"http://127.0.0.1:{listening('127.0.0.1', 0)}"
+                listen(PLACE.removesuffix("0") + str(number), port)
+        url = f"http://127.0.0.1:{listen('127.0.0.1', 0)}"
         networks = {machine.address.rpartition(".")[0] for machine in cluster.machines}
-        rules = tuple(DialRule(f"{one}.0/24", f"{PLACE}/24") for one in sorted(networks))
+        rules = tuple(DialRule(f"{prefix}.0/24", f"{PLACE}/24") for prefix in sorted(networks))
         target = Target.for_loopback(tmp_path, dial_rules=rules, aws_endpoint=url, omni_endpoint=url)
         (tmp_path / KEY_FILE).write_text(ServiceAccount.generate("meshlab").environment_value().reveal())
         Credentials("AKIANOBODYNOBODYNOBO", Secret("none", name="AWS secret key")).save(tmp_path)
-        box = Strongbox.of(Workspace.of(target, cluster.name))
-        box.put(TALOS_SECRETS, shared_bundle().to_yaml())
-        box.put(TALOSCONFIG, Talosconfig.issue(shared_bundle(), cluster.name).to_yaml())
-        box.put(KUBECONFIG, kubeconfig(pki.new_authority("ecdsa")))
+        secret_store = Strongbox.of(Workspace.of(target, cluster.name))
+        secret_store.put(TALOS_SECRETS, shared_bundle().to_yaml())
+        secret_store.put(TALOSCONFIG, Talosconfig.issue(shared_bundle(), cluster.name).to_yaml())
+        secret_store.put(KUBECONFIG, kubeconfig(pki.new_authority("ecdsa")))
         target.save(tmp_path / "target.json")
         yield target
 
@@ -62,9 +62,9 @@ def hung(cluster: Topology, tmp_path: Path) -> Iterator[Target]:
 def test_a_collection_from_a_cluster_that_hangs_ends_and_its_process_too(
     hung: Target, cluster: Topology, tmp_path: Path
 ) -> None:
-    """Threads that are left behind must not keep the process: a person wants the prompt back."""
+    """Abandoned threads must not keep the process alive."""
     command = [sys.executable, "-m", "meshlab", "incident", "collect", cluster.origin]
-    told = [
+    options = [
         "-o",
         str(tmp_path / "bundle"),
         "--target",
@@ -73,14 +73,14 @@ def test_a_collection_from_a_cluster_that_hangs_ends_and_its_process_too(
         hung.aws_endpoint,
     ]
     env = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path), "NO_PROXY": "127.0.0.1"}
-    done = subprocess.run(
-        [*command, *told], capture_output=True, text=True, timeout=PATIENCE_S, env=env, check=False
+    process = subprocess.run(
+        [*command, *options], capture_output=True, text=True, timeout=PATIENCE_S, env=env, check=False
     )
-    assert done.returncode == 3, done.stderr
-    assert "nothing could be collected" in done.stderr
-    pieces = json.loads((tmp_path / "bundle/manifest.json").read_text())["pieces"]
-    assert {one["outcome"] for one in pieces} <= {"silent", "cut short"}
-    assert {one["holder"] for one in pieces} >= {
+    assert process.returncode == 3, process.stderr
+    assert "nothing could be collected" in process.stderr
+    artifacts = json.loads((tmp_path / "bundle/manifest.json").read_text())["pieces"]
+    assert {artifact["outcome"] for artifact in artifacts} <= {"silent", "cut short"}
+    assert {artifact["holder"] for artifact in artifacts} >= {
         "master-1",
         "worker-3",
         "Kubernetes",

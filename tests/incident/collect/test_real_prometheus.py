@@ -1,4 +1,4 @@
-"""A real Prometheus reads three real etcd, of which one is killed: what the collector gets, and what is made of it."""
+"""Test collection and analysis with a real Prometheus that scrapes three real etcd members."""
 
 from __future__ import annotations
 
@@ -33,14 +33,17 @@ PAUSE_S = 15.0
 
 @contextmanager
 def reading(program: str, targets: dict[str, tuple[str, int]], folder: Path) -> Iterator[tuple[str, int]]:
-    """Gives address and process id of a Prometheus that reads some targets every second, each under a name."""
-    static = [{"targets": [f"{at[0]}:{at[1]}"], "labels": {"instance": name}} for name, at in targets.items()]
+    """Yield the URL and PID of a Prometheus that scrapes the named targets every second."""
+    static = [
+        {"targets": [f"{endpoint[0]}:{endpoint[1]}"], "labels": {"instance": name}}
+        for name, endpoint in targets.items()
+    ]
     job = {"job_name": "etcd", "scrape_interval": "1s", "static_configs": static}
     (folder / "prometheus.yml").write_text(json.dumps({"scrape_configs": [job]}))
     address = f"127.0.0.1:{free_port()}"
-    # Debian's build looks elsewhere than in its folder, unless it is told.
-    own = ["--config.file=prometheus.yml", "--storage.tsdb.path=data", "--query.lookback-delta=3s"]
-    argv = [program, f"--web.listen-address={address}", *own]
+    # Debian's build does not default to the working directory.
+    options = ["--config.file=prometheus.yml", "--storage.tsdb.path=data", "--query.lookback-delta=3s"]
+    argv = [program, f"--web.listen-address={address}", *options]
     with subprocess.Popen(argv, cwd=folder, stderr=subprocess.DEVNULL) as process:
         try:
             yield f"http://{address}", process.pid
@@ -56,7 +59,7 @@ def holds(url: str, query: str) -> bool:
 
 
 async def collected_after_a_kill(program: str, cluster: Topology, folder: Path) -> tuple[str, Collected]:
-    """Gives whose etcd was killed, a follower's, and what was collected then."""
+    """Kill an etcd follower and return its machine name and the collected evidence."""
     masters = cluster.control_plane
     group = EtcdProcesses(Setting(), folder)
     since = time.time()
@@ -64,12 +67,14 @@ async def collected_after_a_kill(program: str, cluster: Topology, folder: Path) 
         await group.start()
         targets = {f"{master.address}:2381": group.client_address(i) for i, master in enumerate(masters)}
         with reading(program, targets, folder) as (url, _):
-            all_read = "count(min_over_time(up[4s]) and up offset 4s == 1) == 3"
-            await asyncio.to_thread(until, lambda: holds(url, all_read), "all three", pause_s=0.2)
+            all_scraped = "count(min_over_time(up[4s]) and up offset 4s == 1) == 3"
+            await asyncio.to_thread(until, lambda: holds(url, all_scraped), "all three", pause_s=0.2)
             follower = ((await group.settled())[0] + 1) % len(masters)
             await group.kill(follower)
-            missed = "count(etcd_network_disconnected_peers_total offset 3s) >= 2 and on() up offset 3s == 0"
-            await asyncio.to_thread(until, lambda: holds(url, missed), "the others", pause_s=0.2)
+            peer_lost = (
+                "count(etcd_network_disconnected_peers_total offset 3s) >= 2 and on() up offset 3s == 0"
+            )
+            await asyncio.to_thread(until, lambda: holds(url, peer_lost), "the others", pause_s=0.2)
             sources = Sources(cluster, since, time.time(), prometheus=url)
             return masters[follower].name, await asyncio.to_thread(collect, sources, folder / "bundle")
     finally:
@@ -83,27 +88,27 @@ def test_a_real_prometheus_takes_every_query_and_its_answers_name_the_member_tha
     monkeypatch.setattr(prometheus, "FINEST_S", 1.0)
     killed, collected = asyncio.run(collected_after_a_kill(program, cluster, tmp_path))
     assert len(collected.results) == len(prometheus.QUERIES)
-    assert {one.outcome for one in collected.results} == {Outcome.GOT, Outcome.EMPTY}
-    known = gather([collected.folder], tmp_path / "incident", topology=cluster)
-    assert [(one.kind, one.component) for one in known.findings] == [("peer-lost", killed)]
+    assert {entry.outcome for entry in collected.results} == {Outcome.GOT, Outcome.EMPTY}
+    analysis = gather([collected.folder], tmp_path / "incident", topology=cluster)
+    assert [(entry.kind, entry.component) for entry in analysis.findings] == [("peer-lost", killed)]
 
 
 async def collected_after_a_pause(program: str, cluster: Topology, folder: Path) -> Collected:
-    """Gives what was collected of a Prometheus that stood still for `PAUSE_S`, beside an etcd that was well."""
+    """Pause Prometheus for `PAUSE_S` while etcd stays healthy, then collect evidence."""
     group = EtcdProcesses(Setting(), folder)
     since = time.time()
     try:
         await group.start()
         targets = {
-            f"{one.address}:2381": group.client_address(i) for i, one in enumerate(cluster.control_plane)
+            f"{entry.address}:2381": group.client_address(i) for i, entry in enumerate(cluster.control_plane)
         }
         with reading(program, targets, folder) as (url, pid):
-            all_read = "count(up == 1 and up offset 4s == 1) == 3"
-            await asyncio.to_thread(until, lambda: holds(url, all_read), "all three", pause_s=0.2)
+            all_scraped = "count(up == 1 and up offset 4s == 1) == 3"
+            await asyncio.to_thread(until, lambda: holds(url, all_scraped), "all three", pause_s=0.2)
             os.kill(pid, signal.SIGSTOP)
             await asyncio.sleep(PAUSE_S)  # the fault itself
             os.kill(pid, signal.SIGCONT)
-            await asyncio.to_thread(until, lambda: holds(url, all_read), "all three again", pause_s=0.2)
+            await asyncio.to_thread(until, lambda: holds(url, all_scraped), "all three again", pause_s=0.2)
             sources = Sources(cluster, since, time.time(), prometheus=url)
             return await asyncio.to_thread(collect, sources, folder / "bundle")
     finally:
@@ -116,7 +121,7 @@ def test_a_real_prometheus_that_stood_still_leaves_a_gap_and_no_outage(
     program = needs.vendor("prometheus") or needs.skip("Prometheus")
     monkeypatch.setattr(prometheus, "FINEST_S", 1.0)
     collected = asyncio.run(collected_after_a_pause(program, cluster, tmp_path))
-    known = gather([collected.folder], tmp_path / "incident", topology=cluster)
-    assert [(one.kind, one.component, one.state) for one in known.findings] == [
+    analysis = gather([collected.folder], tmp_path / "incident", topology=cluster)
+    assert [(entry.kind, entry.component, entry.state) for entry in analysis.findings] == [
         ("observation-gap", "etcd", None)
     ]

@@ -1,7 +1,7 @@
-"""Incidents of real etcd on emulated machines, read after a clock was put off in what was collected.
+"""Test clock correction on real etcd logs after artificially skewing one member's timestamps.
 
-All of them ran by one clock, so each line's true time is known. `make test-long` has one; MESHLAB_INCIDENTS=30 and
-``-s`` give the table of docs/accuracy.md.
+The emulated machines share a clock, so each line's true time is known. `make test-long` runs one incident. Use
+MESHLAB_INCIDENTS=30 and ``-s`` to reproduce the table in docs/accuracy.md.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ Clock = Callable[[float], float]
 
 
 async def incident(folder: Path, cluster: Topology, dice: Random) -> Topology:
-    """Lets leaders lose their power or hand over, and collects what is there afterwards."""
+    """Repeatedly power off the leader or transfer leadership, then collect the logs."""
     async with machines(folder / "site", shared_bundle(), 22, network=network(2)) as site:
         await founded(site)
         for _ in range(FAULTS):
@@ -68,60 +68,64 @@ async def incident(folder: Path, cluster: Topology, dice: Random) -> Topology:
 
 
 def stamps(text: str) -> list[float]:
-    return [datetime.fromisoformat(found).timestamp() for found in _STAMP.findall(text)]
+    return [datetime.fromisoformat(match).timestamp() for match in _STAMP.findall(text)]
 
 
 def by(clock: Clock, text: str) -> str:
-    """Gives a log as it is written by another clock."""
+    """Return the log as if `clock` had written its timestamps."""
 
-    def shown(found: re.Match[str]) -> str:
+    def replace_timestamp(found: re.Match[str]) -> str:
         at = clock(datetime.fromisoformat(found[0]).timestamp())
         return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%dT%H:%M:%S.%f}Z"
 
-    return _STAMP.sub(shown, text)
+    return _STAMP.sub(replace_timestamp, text)
 
 
 def far(dice: Random) -> float:
-    """Gives seconds from two to twelve hours' worth, each power of ten as often, either way."""
+    """Draw a log-uniform offset between 2 seconds and 12 hours, with a random sign."""
     return dice.choice((-1, 1)) * 2.0 * (MOST_S / 2.0) ** dice.random()
 
 
 @dataclass
 class Score:
-    """Of the lines of the clock that is off: how many have their true time in their interval, and its widths."""
+    """The number of skewed lines whose corrected interval contains the true time, and all interval widths."""
 
     true: int = 0
     widths: list[float] = field(default_factory=list)
 
     def add(self, folder: Path, topology: Topology, name: str, clock: Clock, into: Path) -> None:
-        logs = {f"etcd-{one}.log": (folder / f"etcd-{one}.log").read_text() for one in MASTERS}
+        logs = {f"etcd-{member}.log": (folder / f"etcd-{member}.log").read_text() for member in MASTERS}
         (into / "logs").mkdir(parents=True)
-        off = f"etcd-{name}.log"
+        skewed_file = f"etcd-{name}.log"
         for file, text in logs.items():
-            (into / "logs" / file).write_text(by(clock, text) if file == off else text)
+            (into / "logs" / file).write_text(by(clock, text) if file == skewed_file else text)
         ingest([into / "logs"], into / "read", topology=topology)
-        where = table(into / "read" / FILE, ["file", "line", "took"]).to_pylist()
-        when = table(into / "read" / CONCLUDED, ["earliest", "latest"]).to_pylist()
-        lines = logs[off].split("\n")
-        for place, said in zip(where, when, strict=True):
-            for truth in stamps(lines[place["line"] - 1]) if place["file"].endswith(off) else ():
-                self.true += said["earliest"] - 1e-5 <= truth - place["took"] <= said["latest"] + 1e-5
-                self.widths.append(said["latest"] - said["earliest"])
+        locations = table(into / "read" / FILE, ["file", "line", "took"]).to_pylist()
+        intervals = table(into / "read" / CONCLUDED, ["earliest", "latest"]).to_pylist()
+        lines = logs[skewed_file].split("\n")
+        for location, interval in zip(locations, intervals, strict=True):
+            for truth in (
+                stamps(lines[location["line"] - 1]) if location["file"].endswith(skewed_file) else ()
+            ):
+                self.true += (
+                    interval["earliest"] - 1e-5 <= truth - location["took"] <= interval["latest"] + 1e-5
+                )
+                self.widths.append(interval["latest"] - interval["earliest"])
 
 
 def judged(folder: Path, topology: Topology, dice: Random, scores: dict[str, Score]) -> None:
-    """Puts each member's clock off in turn: all the time, and from a moment on."""
+    """Skew each member's clock in turn, once with a constant offset and once with a step."""
     for name in MASTERS:
-        written = stamps((folder / "true" / f"etcd-{name}.log").read_text())
+        timestamps = stamps((folder / "true" / f"etcd-{name}.log").read_text())
         off = far(dice)
         step = far(dice)
-        at = dice.uniform(written[0], written[-1])
+        at = dice.uniform(timestamps[0], timestamps[-1])
         clocks: dict[str, Clock] = {
             "off": lambda now, off=off: now + off,  # type: ignore[misc]
             "set": lambda now, step=step, at=at: now + step * (now >= at),  # type: ignore[misc]
         }
-        for how, clock in clocks.items():
-            scores[how].add(folder / "true", topology, name, clock, folder / f"{name}-{how}")
+        for mode, clock in clocks.items():
+            scores[mode].add(folder / "true", topology, name, clock, folder / f"{name}-{mode}")
 
 
 @pytest.mark.long
@@ -132,11 +136,11 @@ def test_the_true_time_of_what_real_members_wrote_is_found_although_a_clock_is_o
 ) -> None:
     scores = {"off": Score(), "set": Score()}
     for seed in range(200, 200 + INCIDENTS):
-        dice = Random(seed)
+        rng = Random(seed)
         folder = tmp_path / str(seed)
-        judged(folder, asyncio.run(incident(folder, cluster, dice)), dice, scores)
-    for how, score in scores.items():
-        print(f"{how}: {score.true} of {len(score.widths)} lines; median width {median(score.widths):.3f} s")
+        judged(folder, asyncio.run(incident(folder, cluster, rng)), rng, scores)
+    for mode, score in scores.items():
+        print(f"{mode}: {score.true} of {len(score.widths)} lines; median width {median(score.widths):.3f} s")
     assert scores["off"].true >= 0.99 * len(scores["off"].widths) > 0
-    if INCIDENTS >= 30:  # one step that nothing shows is a tenth of a single incident
+    if INCIDENTS >= 30:  # one undetectable step can affect a tenth of an incident's lines
         assert scores["set"].true >= 0.99 * len(scores["set"].widths)

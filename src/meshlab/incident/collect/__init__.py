@@ -1,1 +1,5 @@
-"""Collect evidence from files, archives and live systems, with secrets masked."""
+"""Collect evidence from files, archives and live systems, with secrets masked.
+
+Start with `collection.collect` for live systems, `files` for files and archives, and `observe` for continuous
+probing.
+"""

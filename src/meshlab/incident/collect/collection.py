@@ -1,7 +1,7 @@
-"""Collect what the live systems still hold of an incident, each piece as it came but for its secrets.
+"""Collect incident evidence from live systems, unchanged except for masked secrets.
 
-A collection must work best when the cluster does worst: whoever holds evidence is asked beside all others, each
-question has a time of its own, and what goes wrong with it is a line of the manifest.
+Collection must work on a badly broken cluster. Sources are therefore queried concurrently, each request has its
+own timeout, and failures are recorded in the manifest.
 """
 
 from __future__ import annotations
@@ -32,35 +32,34 @@ from meshlab.model import MeshlabError
 T = TypeVar("T")
 
 WITHIN_S = 50.0
-"""After so long nothing is waited for any more: a person wants to go on after a minute."""
+"""The overall time limit, chosen so that the user waits less than a minute."""
 ANSWER_S = 15.0
-"""The time that one question has."""
 LEAVE_S = 2.0
-"""The time to end connections in order."""
 AT_ONCE = 3
-"""Questions that one holder has to answer at the same time: it may be ill."""
+"""Concurrency is low because the source may already be overloaded."""
 MOST = 32 << 20
-"""Bytes that are kept of one piece: the last ones, for what happened last is asked for."""
+"""Larger artifacts lose their beginning, since the latest records matter most."""
 MANIFEST = "manifest.json"
 
 
 class Outcome(StrEnum):
-    """What became of a question."""
+    """The outcome of a request for evidence."""
 
     GOT = "got"
     EMPTY = "empty"
-    """An answer without anything in it."""
+    """The request succeeded but returned no data."""
     SILENT = "silent"
     REFUSED = "refused"
     CUT_SHORT = "cut short"
-    """Only a part came or was kept, or nobody waited for it."""
+    """The data is incomplete or truncated, or the request was skipped or interrupted."""
 
 
 @dataclass(frozen=True)
 class Result:
-    """What became of one piece: who was asked for what, the file and its size, why it is not all there.
+    """The manifest entry for one artifact.
 
-    `masked` counts the secrets that were masked, by what they were.
+    `holder` names the source and `what` describes the artifact. `size` is in bytes. `why` explains missing or
+    incomplete data. `masked` counts the masked secrets by type.
     """
 
     holder: str
@@ -74,7 +73,7 @@ class Result:
 
 @dataclass(frozen=True)
 class Collected:
-    """A collection: its folder, and what became of each piece."""
+    """The output folder of a collection and the result for each artifact."""
 
     folder: Path
     results: tuple[Result, ...]
@@ -82,49 +81,52 @@ class Collected:
     @property
     def files(self) -> tuple[Path, ...]:
         """The files that were written."""
-        return tuple(sorted(self.folder / one.file for one in self.results if one.size))
+        return tuple(sorted(self.folder / result.file for result in self.results if result.size))
 
     @property
     def missing(self) -> tuple[str, ...]:
-        """What could not be had, or not all of it, with the reason."""
-        lacking = (Outcome.SILENT, Outcome.REFUSED, Outcome.CUT_SHORT)
-        return tuple(sorted(f"{one.what}: {one.why}" for one in self.results if one.outcome in lacking))
+        """Descriptions of missing or incomplete artifacts, with reasons."""
+        failures = (Outcome.SILENT, Outcome.REFUSED, Outcome.CUT_SHORT)
+        return tuple(
+            sorted(f"{result.what}: {result.why}" for result in self.results if result.outcome in failures)
+        )
 
 
 def collect(sources: Sources, folder: Path, *, within_s: float = WITHIN_S) -> Collected:
-    """Writes all that can be had to a folder, and a manifest of what came and what did not.
+    """Write all available evidence to a folder, with a manifest of successes and failures.
 
-    It ends soon after `within_s`, whoever hangs. An interrupt (Ctrl-C) ends it at once; what has come is kept.
+    Return shortly after `within_s` even if sources hang. Ctrl-C stops the collection immediately and keeps the
+    data received so far.
     """
     folder.mkdir(parents=True, exist_ok=True)
     collection = _Collection(folder, within_s)
-    holders = [holder for collector in COLLECTORS for holder in collector(sources)]
-    asked: dict[str, Future[None]] = {}
-    with ThreadPoolExecutor(len(holders) or 1) as pool:
+    artifact_sources = [source for collector in COLLECTORS for source in collector(sources)]
+    futures: dict[str, Future[None]] = {}
+    with ThreadPoolExecutor(len(artifact_sources) or 1) as pool:
         try:
-            for holder in holders:
-                asked[holder.name] = pool.submit(collection.all_of, holder)
-            wait(asked.values())
+            for source in artifact_sources:
+                futures[source.name] = pool.submit(collection.all_of, source)
+            wait(futures.values())
         except KeyboardInterrupt:
-            collection.stop()  # the block ends when everybody has written down what there is
-    failed = (
-        Result(name, f"all of {name}", "", Outcome.REFUSED, why=_told(error))
-        for name, one in asked.items()
-        if one.done() and isinstance(error := one.exception(), Exception)
-    )
-    quiet = (
+            collection.stop()  # leaving the block waits until partial results are written
+    failed = []
+    for name, future in futures.items():
+        error = future.exception() if future.done() else None
+        if isinstance(error, Exception):
+            failed.append(Result(name, f"all of {name}", "", Outcome.REFUSED, why=_told(error)))
+    unresponsive = (
         Result(name, f"all of {name}", "", Outcome.SILENT, why="the machine is unresponsive")
         for name in sorted(sources.quiet)
     )
-    order = {holder.name: place for place, holder in enumerate(holders)}
-    found = sorted(collection.results, key=lambda one: (order[one.holder], one.file))
-    collected = Collected(folder, (*found, *failed, *quiet))
+    order = {source.name: index for index, source in enumerate(artifact_sources)}
+    results = sorted(collection.results, key=lambda entry: (order[entry.holder], entry.file))
+    collected = Collected(folder, (*results, *failed, *unresponsive))
     _write_manifest(collected, sources)
     return collected
 
 
 class _Collection:
-    """Asks all holders, and writes down what they say."""
+    """Fetch and save artifacts under a shared deadline."""
 
     def __init__(self, folder: Path, within_s: float) -> None:
         self._folder = folder
@@ -136,59 +138,58 @@ class _Collection:
         self._alone.stop()
 
     def all_of(self, holder: Holder) -> None:
-        """Asks a holder what there is, and then for each piece."""
-        heard, outcome, why = self._asked(holder.pieces)
+        """List the artifacts of a source, fetch each one, and close the source."""
+        response, outcome, reason = self._asked(holder.pieces)
         if outcome is not Outcome.GOT:
-            what = f"{'the rest' if heard.parts else 'all'} of {holder.name}"
-            self.results.append(Result(holder.name, what, "", outcome, why=why))
+            description = f"{'the rest' if response.parts else 'all'} of {holder.name}"
+            self.results.append(Result(holder.name, description, "", outcome, why=reason))
         with ThreadPoolExecutor(AT_ONCE) as pool:
-            kept = list(pool.map(lambda piece: self._kept(holder.name, piece), heard.parts))
-        self.results.extend(kept)
+            results = list(pool.map(lambda artifact: self._kept(holder.name, artifact), response.parts))
+        self.results.extend(results)
         self._alone.ask(partial(_left, holder), LEAVE_S)
 
     def _kept(self, holder: str, piece: Piece) -> Result:
-        """Fetches a piece and writes it down."""
-        heard, outcome, why = self._asked(piece.fetch, MOST + LONGEST)
-        if heard.left_out:
+        response, outcome, reason = self._asked(piece.fetch, MOST + LONGEST)
+        if response.left_out:
             outcome = Outcome.CUT_SHORT
-            why = f"only its last {MOST >> 20} MiB were kept"
+            reason = f"only its last {MOST >> 20} MiB were kept"
         name = safe(piece.file)
         size = 0
         secrets = Counter[str]()
-        if any(heard.parts):
+        if any(response.parts):
             path = self._folder / name
             try:
                 path.parent.mkdir(parents=True, exist_ok=True)
                 with path.open("wb") as file:
-                    # Of a secret whose beginning was left out the rest cannot be told.
-                    unsure = LONGEST if heard.left_out else 0
-                    size = sum(map(file.write, _behind(unsure, masked(heard.parts, secrets))))
-            except Exception as error:  # the disk may be full, and what came may be nonsense
-                size, outcome, why = 0, Outcome.REFUSED, f"cannot be written: {_told(error)}"
-        return Result(holder, piece.what, name, outcome, size, why, dict(secrets))
+                    # Truncation may have removed the start of a secret, leaving the rest undetectable.
+                    skip_bytes = LONGEST if response.left_out else 0
+                    size = sum(map(file.write, _behind(skip_bytes, masked(response.parts, secrets))))
+            except Exception as error:  # for example, a full disk or malformed data
+                size, outcome, reason = 0, Outcome.REFUSED, f"cannot be written: {_told(error)}"
+        return Result(holder, piece.what, name, outcome, size, reason, dict(secrets))
 
     def _asked(
         self, question: Callable[[], Iterable[T]], most: float = inf
     ) -> tuple[Response[T], Outcome, str]:
-        """Puts a question; gives the answer, what became of it, and why."""
-        seconds = min(ANSWER_S, self._end - time.monotonic())
-        if seconds <= 0:
+        """Run a request with a timeout and return its response, outcome and failure reason."""
+        timeout_s = min(ANSWER_S, self._end - time.monotonic())
+        if timeout_s <= 0:
             return Response(), Outcome.CUT_SHORT, "skipped: the time limit was reached"
-        heard = self._alone.ask(question, seconds, most)
-        error = heard.error
-        some = any(heard.parts)
-        if heard.ended and (error is None or (isinstance(error, Nothing) and not some)):
-            return heard, Outcome.GOT if some else Outcome.EMPTY, _told(error)
+        response = self._alone.ask(question, timeout_s, most)
+        error = response.error
+        has_data = any(response.parts)
+        if response.ended and (error is None or (isinstance(error, Nothing) and not has_data)):
+            return response, Outcome.GOT if has_data else Outcome.EMPTY, _told(error)
         if error is None and self._alone.stopped:
-            return heard, Outcome.CUT_SHORT, "interrupted"
-        why = _told(error) or f"no {'more' if some else 'answer'} within {seconds:.0f} s"
-        if some:
-            return heard, Outcome.CUT_SHORT, why
-        return heard, Outcome.SILENT if error is None or _is_silence(error) else Outcome.REFUSED, why
+            return response, Outcome.CUT_SHORT, "interrupted"
+        reason = _told(error) or f"no {'more' if has_data else 'answer'} within {timeout_s:.0f} s"
+        if has_data:
+            return response, Outcome.CUT_SHORT, reason
+        return response, Outcome.SILENT if error is None or _is_silence(error) else Outcome.REFUSED, reason
 
 
 def _behind(begin: int, parts: Iterable[bytes]) -> Iterator[bytes]:
-    """Gives a stream without so many bytes at its beginning, and without the rest of the line that they end in."""
+    """Skip the first `skip_bytes` of a stream and the rest of the line they end in."""
     for part in parts:
         if begin >= len(part):
             begin -= len(part)
@@ -203,7 +204,7 @@ def _left(holder: Holder) -> tuple[()]:
 
 
 def _is_silence(error: Exception) -> bool:
-    """Tells no answer from a refusal: the clients say it each in their way."""
+    """Distinguish a missing response from an error response. Each client signals this differently."""
     if (silent := getattr(error, "silent", None)) is not None:
         return bool(silent)
     return (
@@ -214,7 +215,7 @@ def _is_silence(error: Exception) -> bool:
 
 
 def _told(error: Exception | None) -> str:
-    """Gives an error in one line, without secrets that may stand in it."""
+    """Format an error as one line, with secrets masked."""
     if error is None:
         return ""
     known = isinstance(error, (MeshlabError, Silent, NoPath, Refused, Nothing))
@@ -228,6 +229,6 @@ def _write_manifest(collected: Collected, sources: Sources) -> None:
         "topology": sources.topology.name,
         "since": rfc3339(sources.since),
         "until": rfc3339(sources.until),
-        "pieces": [asdict(one) for one in collected.results],
+        "pieces": [asdict(result) for result in collected.results],
     }
     (collected.folder / MANIFEST).write_text(json.dumps(content, indent=1), encoding="utf-8")

@@ -1,6 +1,6 @@
-"""The live systems of one target as sources of evidence: each is reached when it is first asked for.
+"""Build the evidence sources for the live systems of a target.
 
-So whoever cannot be reached, or whose credentials are gone, stops nobody else.
+Connections open on first use, so an unreachable system or missing credentials do not affect the others.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 CALL_S, RETRIES_S = 8.0, 5.0
-"""So long an answer is waited for, and a call that was throttled is repeated: who collects evidence is in a hurry."""
+"""Limits for one call and for retrying a throttled call. They are short because collection is urgent."""
 
 
 @contextmanager
@@ -47,54 +47,56 @@ def reached(
     prometheus: str | Prometheus = "",
     given: tuple[Path, ...] = (),
 ) -> Iterator[Sources]:
-    """Gives the sources of evidence of a cluster on a target, for a `with` block; nobody is asked yet."""
+    """Yield the evidence sources of a cluster without connecting yet. Close connections on exit."""
     workspace = Workspace.locate(target, topology.name)
-    hasty = replace(target, patience=replace(target.patience, call=CALL_S, read_lag=0.0, retries=RETRIES_S))
-    with ExitStack() as opened:
+    short_timeout_target = replace(
+        target, patience=replace(target.patience, call=CALL_S, read_lag=0.0, retries=RETRIES_S)
+    )
+    with ExitStack() as cleanup:
 
-        def connected() -> Connections:
-            made = Connections(hasty, topology.name, Strongbox.of(workspace))
-            opened.callback(made.close)
-            return made
+        def connect() -> Connections:
+            resource = Connections(short_timeout_target, topology.name, Strongbox.of(workspace))
+            cleanup.callback(resource.close)
+            return resource
 
-        live = _once(connected)
+        get_connections = _once(connect)
 
-        def talos(machine: str) -> TalosClient:
-            connections = live()
+        def create_talos_client(machine: str) -> TalosClient:
+            connections = get_connections()
             config = credentials(topology, connections.strongbox)
             return connections.reach.talos(topology.machine(machine).address, config, timeout_s=CALL_S)
 
-        def maintenance(machine: str) -> TalosClient:
-            if live().through_omni:
+        def create_maintenance_client(machine: str) -> TalosClient:
+            if get_connections().through_omni:
                 raise CheckFailed("machines are reached only through Omni")
-            return live().reach.talos(topology.machine(machine).address, None, timeout_s=CALL_S)
+            return get_connections().reach.talos(topology.machine(machine).address, None, timeout_s=CALL_S)
 
-        def door() -> ApiProbeClient:
-            connections = live()
-            made = door_to(topology, connections.strongbox, connections.reach, patience_s=CALL_S)
-            opened.callback(made.close)
-            return made
+        def create_api_client() -> ApiProbeClient:
+            connections = get_connections()
+            resource = door_to(topology, connections.strongbox, connections.reach, patience_s=CALL_S)
+            cleanup.callback(resource.close)
+            return resource
 
-        def etcd() -> CertificateAndKey:
-            if live().through_omni:
+        def get_etcd_ca() -> CertificateAndKey:
+            if get_connections().through_omni:
                 raise CheckFailed("Omni does not expose the etcd client CA")
-            return live().talos_secrets.etcd
+            return get_connections().talos_secrets.etcd
 
-        def as_root(pod: str, path: str) -> dict[str, Any]:
-            token = InitKeys.parse(live().strongbox.need(INIT_REPLY)).root_token
-            with live().vault(pod, token) as client:
+        def read_vault_as_root(pod: str, path: str) -> dict[str, Any]:
+            token = InitKeys.parse(get_connections().strongbox.need(INIT_REPLY)).root_token
+            with get_connections().vault(pod, token) as client:
                 return client.read(path)
 
-        def aws() -> AwsSession:
+        def create_aws_session() -> AwsSession:
             from meshlab.live.aws.session import AwsSession
 
-            made = AwsSession.to(hasty)
-            opened.callback(made.close)
-            return made
+            resource = AwsSession.to(short_timeout_target)
+            cleanup.callback(resource.close)
+            return resource
 
         account = account_of(target) if target.omni_endpoint else None
 
-        def omni() -> OmniClient:
+        def create_omni_client() -> OmniClient:
             from meshlab.live.omni.client import OmniClient
 
             assert account is not None
@@ -104,31 +106,31 @@ def reached(
             topology,
             since,
             time.time(),
-            talos=talos,
-            door=_once(door),
-            etcd=(etcd, lambda address: live().reach.dial(address)),
-            vault=lambda: as_root if INIT_REPLY in live().strongbox else None,
-            aws=_once(aws),
-            omni=omni if account is not None else None,
+            talos=create_talos_client,
+            door=_once(create_api_client),
+            etcd=(get_etcd_ca, lambda address: get_connections().reach.dial(address)),
+            vault=lambda: read_vault_as_root if INIT_REPLY in get_connections().strongbox else None,
+            aws=_once(create_aws_session),
+            omni=create_omni_client if account is not None else None,
             prometheus=prometheus,
             given=given,
             journal=workspace.journal,
-            maintenance=maintenance,
+            maintenance=create_maintenance_client,
         )
 
 
 def _once(make: Callable[[], T]) -> Callable[[], T]:
-    """Gives the same thing each time, made at the first: who asks meanwhile waits for it, and shares its failure."""
+    """Wrap a factory so that it runs once. Concurrent callers wait and share its result or exception."""
     lock = threading.Lock()
-    made = Future[T]()
+    future = Future[T]()
 
     def get() -> T:
         with lock:
-            if not made.done():
+            if not future.done():
                 try:
-                    made.set_result(make())
+                    future.set_result(make())
                 except Exception as error:
-                    made.set_exception(error)
-        return made.result()
+                    future.set_exception(error)
+        return future.result()
 
     return get

@@ -1,3 +1,5 @@
+"""Fixtures for importing evidence files."""
+
 from __future__ import annotations
 
 from collections.abc import Callable
@@ -11,7 +13,7 @@ from meshlab.model.parsing import Limits
 
 
 class Read(NamedTuple):
-    """What came of some evidence: the texts by their names, why others are none, and the sources themselves."""
+    """The imported texts by name, the reasons for skipping other inputs (`why`), and the file records."""
 
     texts: dict[str, str]
     why: dict[str, str]
@@ -20,20 +22,19 @@ class Read(NamedTuple):
 
 @pytest.fixture
 def read(tmp_path: Path) -> Callable[..., Read]:
-    """Reads paths into the folder ``incident`` beside them."""
+    """A function that imports paths into ``tmp_path / "incident"``."""
 
     def read(*paths: Path | str, limits: Limits = EVIDENCE) -> Read:
-        found = opened(paths, tmp_path / "incident", limits)
-        sources = list(found)
+        importer = opened(paths, tmp_path / "incident", limits)
+        sources = list(importer)
         texts = {source.name: source.path.read_bytes().decode(errors="surrogateescape") for source in sources}
-        return Read(texts, dict(found.not_read), sources)
+        return Read(texts, dict(importer.not_read), sources)
 
     return read
 
 
 @pytest.fixture
 def case(tmp_path: Path) -> Path:
-    """A folder for evidence."""
     folder = tmp_path / "case"
     folder.mkdir()
     return folder

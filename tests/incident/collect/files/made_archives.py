@@ -1,4 +1,4 @@
-"""Archives made for a test."""
+"""Build in-memory archives for tests."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from collections.abc import Mapping
 
 
 def tar_of(files: Mapping[str, bytes], *others: tarfile.TarInfo, mode: str = "w:gz") -> bytes:
-    """Gives a tar archive of files and of members that are none."""
+    """Build a tar archive from regular files and special members."""
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode=mode) as tar:
         for name, data in files.items():
@@ -22,7 +22,6 @@ def tar_of(files: Mapping[str, bytes], *others: tarfile.TarInfo, mode: str = "w:
 
 
 def zip_of(files: Mapping[str, bytes], method: int = zipfile.ZIP_DEFLATED) -> bytes:
-    """Gives a zip archive of files."""
     out = io.BytesIO()
     with zipfile.ZipFile(out, "w", method) as archive:
         for name, data in files.items():
@@ -31,7 +30,7 @@ def zip_of(files: Mapping[str, bytes], method: int = zipfile.ZIP_DEFLATED) -> by
 
 
 def other(name: str, kind: bytes, leads_to: str = "") -> tarfile.TarInfo:
-    """Gives a member of a tar archive that is no file."""
+    """Build a tar entry for a link, device or pipe."""
     member = tarfile.TarInfo(name)
     member.type = kind
     member.linkname = leads_to

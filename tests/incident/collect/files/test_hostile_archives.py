@@ -1,4 +1,4 @@
-"""Archives that are cut, spoiled or made to do harm: what they hold is read, nothing leaves the folder, all end."""
+"""Test that truncated, corrupt and malicious archives are read safely and within limits."""
 
 from __future__ import annotations
 
@@ -29,9 +29,9 @@ LOG = b"".join(b"2026-01-12T16:40:%02dZ etcd: %d\n" % (n % 60, n * n) for n in r
 def test_no_name_leaves_the_folder(make: Callable, case: Path, read: Callable) -> None:
     names = ["../../up.log", "/etc/cron.d/x", "a/../../b.log", "..", "./c.log", "d//e.log", "\x1b[2Jf.log"]
     (case / "a").write_bytes(make({name: name.encode() for name in names}))
-    found = read(case)
-    below = ["up.log", "etc/cron.d/x", "b.log", "unnamed", "c.log", "d/e.log", "_[2Jf.log"]
-    assert found.texts == dict(zip((f"a/{name}" for name in below), names, strict=True))
+    result = read(case)
+    sanitized = ["up.log", "etc/cron.d/x", "b.log", "unnamed", "c.log", "d/e.log", "_[2Jf.log"]
+    assert result.texts == dict(zip((f"a/{name}" for name in sanitized), names, strict=True))
     folder = case.parent / "incident"
     assert {path.parts[len(folder.parts)] for path in folder.rglob("*")} == {"sources", "sources.json"}
     assert {path.name for path in case.parent.iterdir()} == {"case", "incident"}
@@ -51,9 +51,9 @@ def test_links_and_devices_in_an_archive_are_named_and_not_made(case: Path, read
     with zipfile.ZipFile(out, "w") as archive:
         archive.writestr(linked, "/etc/passwd")
     (case / "z.zip").write_bytes(out.getvalue())
-    found = read(case)
-    assert found.texts == {"t.tgz/passwd/x": "through the link?", "t.tgz/y": "y"}
-    assert sorted(found.why) == ["t.tgz/hard", "t.tgz/null", "t.tgz/passwd", "t.tgz/pipe", "z.zip/linked"]
+    result = read(case)
+    assert result.texts == {"t.tgz/passwd/x": "through the link?", "t.tgz/y": "y"}
+    assert sorted(result.why) == ["t.tgz/hard", "t.tgz/null", "t.tgz/passwd", "t.tgz/pipe", "z.zip/linked"]
     assert not any(path.is_symlink() for path in (case.parent / "incident").rglob("*"))
 
 
@@ -84,38 +84,38 @@ def test_a_cut_archive_gives_what_it_has(kind: str, kept: float, case: Path, rea
         case _:
             data = streamed_zip(files)
     (case / "cut").write_bytes(data[: int(len(data) * kept)])
-    found = read(case)
-    whole = [name for name, data in files.items() if found.texts.get(f"cut/{name}") == data.decode()]
-    assert len(whole) >= int(4 * kept) - 1
-    last = found.texts.get(f"cut/{len(whole)}.log", "")
+    result = read(case)
+    intact = [name for name, data in files.items() if result.texts.get(f"cut/{name}") == data.decode()]
+    assert len(intact) >= int(4 * kept) - 1
+    last = result.texts.get(f"cut/{len(intact)}.log", "")
     assert LOG.decode().startswith(last)
-    assert found.why["cut"].startswith("is incomplete: ")
-    if len(whole) < len(files):
+    assert result.why["cut"].startswith("is incomplete: ")
+    if len(intact) < len(files):
         assert last
-        assert "intact part" in found.why[f"cut/{len(whole)}.log"]
+        assert "intact part" in result.why[f"cut/{len(intact)}.log"]
 
 
 def test_a_cut_file_gives_what_it_has(case: Path, read: Callable) -> None:
     (case / "etcd.log.gz").write_bytes(gzip.compress(LOG)[:-2_000])
-    found = read(case)
-    assert LOG.decode().startswith(found.texts["etcd.log"])
-    assert len(found.texts["etcd.log"]) > len(LOG) // 2
-    assert found.why == {"etcd.log": "is incomplete: it is truncated; the intact part was read"}
+    result = read(case)
+    assert LOG.decode().startswith(result.texts["etcd.log"])
+    assert len(result.texts["etcd.log"]) > len(LOG) // 2
+    assert result.why == {"etcd.log": "is incomplete: it is truncated; the intact part was read"}
 
 
 def test_a_damaged_member_is_said_and_the_others_are_read(case: Path, read: Callable) -> None:
     data = bytearray(zip_of({"a.log": b"a" * 40, "b.log": b"b" * 40}, zipfile.ZIP_STORED))
     data[data.index(b"aaaa")] = ord("X")
     (case / "z.zip").write_bytes(data)
-    found = read(case)
-    assert found.texts == {"z.zip/a.log": "X" + "a" * 39, "z.zip/b.log": "b" * 40}
-    assert "checksum" in found.why["z.zip/a.log"]
+    result = read(case)
+    assert result.texts == {"z.zip/a.log": "X" + "a" * 39, "z.zip/b.log": "b" * 40}
+    assert "checksum" in result.why["z.zip/a.log"]
 
 
 def test_an_encrypted_member_says_what_to_do(case: Path, read: Callable) -> None:
     data = bytearray(zip_of({"a.log": b"a"}))
-    for mark, at in ((b"PK\x03\x04", 6), (b"PK\x01\x02", 8)):
-        data[data.index(mark) + at] |= 1
+    for signature, offset in ((b"PK\x03\x04", 6), (b"PK\x01\x02", 8)):
+        data[data.index(signature) + offset] |= 1
     (case / "z.zip").write_bytes(data)
     assert "with its password" in read(case).why["z.zip/a.log"]
 
@@ -125,22 +125,25 @@ def test_a_bomb_ends_with_a_word(
     kind: str, case: Path, read: Callable, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(unfolded, "SMALL", 1 << 20)
-    flat = b"a" * (64 << 20)
-    data = {"gz": gzip.compress, "tar.gz": lambda d: tar_of({"a": d}), "zip": lambda d: zip_of({"a": d})}[
-        kind
-    ](flat)
+    content = b"a" * (64 << 20)
+    compressors = {
+        "gz": gzip.compress,
+        "tar.gz": lambda raw: tar_of({"a": raw}),
+        "zip": lambda raw: zip_of({"a": raw}),
+    }
+    data = compressors[kind](content)
     (case / "bomb").write_bytes(data)
     (case / "etcd.log").write_bytes(LOG)
-    found = read(case)
-    assert list(found.texts) == ["etcd.log"]
-    assert "1,000 times" in found.why["bomb"]
+    result = read(case)
+    assert list(result.texts) == ["etcd.log"]
+    assert "1,000 times" in result.why["bomb"]
     assert {path.name for path in (case.parent / "incident" / "sources").rglob("*")} == {"etcd.log"}
 
 
 def test_members_that_share_their_bytes_are_one_bomb(
     case: Path, read: Callable, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """D. Fifield, "A better zip bomb" (2019): each member is small, all of them together are not."""
+    """Each member is small but the total is huge. See D. Fifield, "A better zip bomb" (2019)."""
     monkeypatch.setattr(unfolded, "SMALL", 1 << 20)
     (case / "bomb.zip").write_bytes(overlapping_zip(b"a" * 500_000, members=2_000))
     assert "1,000 times" in read(case).why["bomb.zip"]
@@ -151,9 +154,9 @@ def test_archives_within_each_other_are_opened_twice_and_no_further(case: Path, 
     for number in range(4):
         data = zip_of({f"{number}.zip" if number else "x.log": data, f"beside-{number}.log": b"%d" % number})
     (case / "top.zip").write_bytes(data)
-    found = read(case)
-    assert found.texts == {"top.zip/beside-3.log": "3", "top.zip/3.zip/beside-2.log": "2"}
-    assert found.why == {"top.zip/3.zip/2.zip": "is nested inside 2 archives: unpack it and pass the folder"}
+    result = read(case)
+    assert result.texts == {"top.zip/beside-3.log": "3", "top.zip/3.zip/beside-2.log": "2"}
+    assert result.why == {"top.zip/3.zip/2.zip": "is nested inside 2 archives: unpack it and pass the folder"}
 
 
 def test_a_file_packed_over_and_over_is_given_up(case: Path, read: Callable) -> None:
@@ -165,7 +168,7 @@ def test_a_file_packed_over_and_over_is_given_up(case: Path, read: Callable) -> 
 
 
 def test_thousands_of_members_of_one_name_are_told_apart(case: Path, read: Callable) -> None:
-    """talosctl does so with two pods of a Deployment on one machine."""
+    """talosctl writes duplicate names for two pods of one Deployment on a machine."""
     name = "10.20.1.11/kubernetes-logs/kube-system/coredns.log"
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w") as tar:
@@ -174,40 +177,42 @@ def test_thousands_of_members_of_one_name_are_told_apart(case: Path, read: Calla
             member.size = 4
             tar.addfile(member, io.BytesIO(b"%04d" % number))
     (case / "s.tar").write_bytes(out.getvalue())
-    found = read(case)
-    assert found.texts[f"s.tar/{name}"] == "0000"
-    assert found.texts[f"s.tar/{name}~3000"] == "2999"
-    assert {source.about["machine"] for source in found.sources} == {"10.20.1.11"}
+    result = read(case)
+    assert result.texts[f"s.tar/{name}"] == "0000"
+    assert result.texts[f"s.tar/{name}~3000"] == "2999"
+    assert {source.about["machine"] for source in result.sources} == {"10.20.1.11"}
 
 
 def test_more_files_than_the_limit_are_said_once(case: Path, read: Callable) -> None:
     (case / "a.zip").write_bytes(zip_of({f"{n}.log": b"%d" % n for n in range(30)}))
     for number in range(5):
         (case / f"{number}.txt").write_text(f"text {number}")
-    found = read(case, limits=Limits(size=1e6, depth=2, values=10))
-    assert len(found.texts) == 10
-    assert found.why == {str(case): "exceeds the limit of 10 files: --limits values=100"}
+    result = read(case, limits=Limits(size=1e6, depth=2, values=10))
+    assert len(result.texts) == 10
+    assert result.why == {str(case): "exceeds the limit of 10 files: --limits values=100"}
 
 
 def test_what_is_beyond_the_size_is_left_out_and_smaller_files_are_read(case: Path, read: Callable) -> None:
     (case / "1-large.log").write_bytes(LOG)
     (case / "2-packed.log.gz").write_bytes(gzip.compress(LOG))
     (case / "3-small.log").write_text("small")
-    found = read(case, limits=Limits(size=50_000, depth=2, values=10))
-    assert found.texts == {"3-small.log": "small"}
-    assert set(found.why) == {"1-large.log", "2-packed.log.gz"}
-    assert all("48.83 KiB" in why and why.endswith("--limits size=1GB") for why in found.why.values())
-    assert "136.1 KiB" in found.why["1-large.log"]
+    result = read(case, limits=Limits(size=50_000, depth=2, values=10))
+    assert result.texts == {"3-small.log": "small"}
+    assert set(result.why) == {"1-large.log", "2-packed.log.gz"}
+    assert all(
+        "48.83 KiB" in reason and reason.endswith("--limits size=1GB") for reason in result.why.values()
+    )
+    assert "136.1 KiB" in result.why["1-large.log"]
 
 
 def test_the_word_for_limits_raises_them_and_never_lowers_them(
     case: Path, read: Callable, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (case / "etcd.log").write_bytes(LOG)
-    few = Limits(size=1_000, depth=2, values=10)
-    assert not read(case, limits=few).texts
+    low_limits = Limits(size=1_000, depth=2, values=10)
+    assert not read(case, limits=low_limits).texts
     monkeypatch.setenv("MESHLAB_LIMITS", "size=1MB")
-    assert read(case, limits=few).texts
+    assert read(case, limits=low_limits).texts
     monkeypatch.setenv("MESHLAB_LIMITS", "size=10B")
     assert read(case, limits=EVIDENCE).texts
 
@@ -226,9 +231,9 @@ def test_a_disk_too_small_for_what_is_packed_is_said(
     (case / "a.zip").write_bytes(zip_of({"big.log": LOG, "small.log": b"small"}))
     usage = shutil.disk_usage(case)._replace(free=store.RESERVE + 50_000)
     monkeypatch.setattr(shutil, "disk_usage", lambda path: usage)
-    found = read(case)
-    assert found.texts == {"a.zip/small.log": "small"}
-    assert "256 MiB" in found.why["a.zip/big.log"]
+    result = read(case)
+    assert result.texts == {"a.zip/small.log": "small"}
+    assert "256 MiB" in result.why["a.zip/big.log"]
 
 
 ARCHIVES = {
@@ -245,25 +250,25 @@ ARCHIVES = {
     st.booleans(),
 )
 @example("z.zip", [(1364, b"\5")], False)  # a member that begins before the file does
-@example("z.zip", [(ARCHIVES["z.zip"].rindex(b"a.log"), b"\0")], False)  # one without a name
+@example("z.zip", [(ARCHIVES["z.zip"].rindex(b"a.log"), b"\0")], False)  # a member without a name
 def test_a_spoiled_archive_never_raises(name: str, changes: list[tuple[int, bytes]], cut: bool) -> None:
     data = bytearray(ARCHIVES[name])
-    for place, change in changes:
-        place %= len(data)
-        data[place : place + len(change)] = change
+    for offset, change in changes:
+        offset %= len(data)
+        data[offset : offset + len(change)] = change
     if cut:
         del data[changes[0][0] % len(data) :]
     with tempfile.TemporaryDirectory() as top:
         path = Path(top, "case", name)
         path.parent.mkdir()
         path.write_bytes(data)
-        found = opened([path], Path(top, "incident"))
-        assert len(list(found)) + len(found.not_read) >= 1
+        result = opened([path], Path(top, "incident"))
+        assert len(list(result)) + len(result.not_read) >= 1
         assert {entry.name for entry in Path(top).iterdir()} == {"case", "incident"}
 
 
 def streamed_zip(files: dict[str, bytes]) -> bytes:
-    """Gives a zip as Go writes it, and so talosctl: the sizes stand behind each member."""
+    """Build a zip with sizes stored after each member, as Go and talosctl write it."""
     out = io.BytesIO()
 
     class Pipe(io.RawIOBase):
@@ -280,17 +285,17 @@ def streamed_zip(files: dict[str, bytes]) -> bytes:
 
 
 def overlapping_zip(flat: bytes, members: int) -> bytes:
-    """Gives a zip whose list names the same bytes over and over."""
-    engine = zlib.compressobj(9, zlib.DEFLATED, -15)
-    packed = engine.compress(flat) + engine.flush()
-    sizes = struct.pack("<LLL", zlib.crc32(flat), len(packed), len(flat))
+    """Build a zip whose directory entries all point to the same data."""
+    compressor = zlib.compressobj(9, zlib.DEFLATED, -15)
+    compressed = compressor.compress(flat) + compressor.flush()
+    sizes = struct.pack("<LLL", zlib.crc32(flat), len(compressed), len(flat))
     body = (
         b"PK\x03\x04"
         + struct.pack("<5H", 20, 0, 8, 0, 0x21)
         + sizes
         + struct.pack("<HH", 4, 0)
         + b"same"
-        + packed
+        + compressed
     )
     entry = (
         b"PK\x01\x02"
@@ -298,6 +303,6 @@ def overlapping_zip(flat: bytes, members: int) -> bytes:
         + sizes
         + struct.pack("<5H2L", 4, 0, 0, 0, 0, 0, 0)
     )
-    listed = (entry + b"same") * members
-    end = b"PK\x05\x06" + struct.pack("<4H2LH", 0, 0, members, members, len(listed), len(body), 0)
-    return body + listed + end
+    directory = (entry + b"same") * members
+    end = b"PK\x05\x06" + struct.pack("<4H2LH", 0, 0, members, members, len(directory), len(body), 0)
+    return body + directory + end

@@ -1,4 +1,4 @@
-"""Secrets do not come into an incident; what only looks like one does, and every byte keeps its place."""
+"""Test that masking hides secrets, leaves similar text alone and preserves byte offsets."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def mask(text: str, found: Counter[str] | None = None) -> str:
     return out.decode()
 
 
-# What stands between « and » is secret.
+# Secrets are marked with « and ».
 SECRETS = {
     "PEM": f"{KEY[:31]}«{KEY[31:57]}»{KEY[57:]}",
     "PEM in a line of JSON": '{"key":"-----BEGIN PRIVATE KEY-----«\\nMC4CAQ\\n»-----END PRIVATE KEY-----\\n","id":7}',
@@ -90,7 +90,7 @@ NO_SECRETS = (
 
 
 def hidden(text: str) -> str:
-    """Gives a text with what stands between « and » masked."""
+    """Mask the text between « and », and remove the markers."""
     before, *rest = text.split("«")
     parts = [part.partition("»") for part in rest]
     return before + "".join(
@@ -100,24 +100,24 @@ def hidden(text: str) -> str:
 
 @pytest.mark.parametrize("name", SECRETS)
 def test_a_secret_is_masked_and_nothing_beside_it(name: str) -> None:
-    found: Counter[str] = Counter()
+    counts: Counter[str] = Counter()
     text = SECRETS[name]
-    assert mask(text.replace("«", "").replace("»", ""), found) == hidden(text)
-    assert found.total() >= 1
+    assert mask(text.replace("«", "").replace("»", ""), counts) == hidden(text)
+    assert counts.total() >= 1
 
 
 @pytest.mark.parametrize("text", NO_SECRETS)
 def test_what_is_no_secret_stays(text: str) -> None:
-    found: Counter[str] = Counter()
-    assert mask(text, found) == text
-    assert not found
+    counts: Counter[str] = Counter()
+    assert mask(text, counts) == text
+    assert not counts
 
 
 def test_what_is_masked_already_is_not_counted_again() -> None:
     plain = "".join(text.replace("«", "").replace("»", "") + "\n" for text in SECRETS.values())
     once = mask(plain)
-    found: Counter[str] = Counter()
-    assert mask(once, found) == once
+    counts: Counter[str] = Counter()
+    assert mask(once, counts) == once
 
 
 def test_masked_json_and_yaml_can_still_be_read() -> None:
@@ -132,7 +132,7 @@ def test_a_secret_far_larger_than_what_is_read_at_once_is_masked() -> None:
     release = "A1b2" * 300_000
     text = f"apiVersion: v1\ndata:\n  release: {release}\nkind: Secret\n" + "after\n" * 300_000
     data = text.encode()
-    parts = [data[at : at + 1_000_000] for at in range(0, len(data), 1_000_000)]
+    parts = [data[offset : offset + 1_000_000] for offset in range(0, len(data), 1_000_000)]
     out = b"".join(masked(parts, Counter())).decode()
     assert out == text.replace(release, "x" * len(release))
 
@@ -147,22 +147,26 @@ LINES += [*NO_SECRETS, "2026-01-12T16:40:33Z etcd: slow fdatasync\n", "x" * 700,
     st.lists(st.integers(30, 4_000), min_size=1, max_size=6),
     st.sampled_from([0, 1 << 15]),
 )
-def test_it_does_not_matter_how_a_stream_is_cut(texts: list[str], sizes: list[int], short: int) -> None:
+def test_it_does_not_matter_how_a_stream_is_cut(
+    texts: list[str], sizes: list[int], prefilter_threshold: int
+) -> None:
     data = "".join(texts).encode()
-    whole_found = Counter[str]()
-    found = Counter[str]()
-    whole = b"".join(masked([data], whole_found))
+    expected_counts = Counter[str]()
+    counts = Counter[str]()
+    expected = b"".join(masked([data], expected_counts))
     parts = []
-    at = 0
-    while at < len(data):
+    offset = 0
+    while offset < len(data):
         size = sizes[len(parts) % len(sizes)]
-        parts.append(data[at : at + size])
-        at += size
+        parts.append(data[offset : offset + size])
+        offset += size
     with pytest.MonkeyPatch.context() as patch:
-        for name, value in {"_AT_ONCE": 1, "_NEAR": 1_500, "LONGEST": 6_000, "_SHORT": short}.items():
-            patch.setattr(module, name, value)
-        assert b"".join(masked(parts, found)) == whole
-    assert found == whole_found
+        patch.setattr(module, "_AT_ONCE", 1)
+        patch.setattr(module, "_NEAR", 1_500)
+        patch.setattr(module, "LONGEST", 6_000)
+        patch.setattr(module, "_SHORT", prefilter_threshold)
+        assert b"".join(masked(parts, counts)) == expected
+    assert counts == expected_counts
 
 
 @settings(max_examples=100)
@@ -184,21 +188,21 @@ def test_any_bytes_come_out_as_long_as_they_went_in(parts: list[bytes]) -> None:
     ],
 )
 def test_no_text_takes_more_than_its_length(piece: bytes) -> None:
-    """Eight times as much takes some eight times as long, whatever it is made of; a square would be sixty-four."""
+    """Eight times the input should take about 8 times as long. Quadratic time would take 64."""
 
-    def seconds(count: int) -> float:
-        begun = time.process_time()
+    def measure_cpu_seconds(count: int) -> float:
+        started_at = time.process_time()
         b"".join(masked([piece * count], Counter()))
-        return time.process_time() - begun
+        return time.process_time() - started_at
 
-    seconds(100)
-    small = min(seconds(2_000) for _ in range(3))
-    assert min(seconds(16_000) for _ in range(3)) < 30 * small + 0.2
+    measure_cpu_seconds(100)
+    small = min(measure_cpu_seconds(2_000) for _ in range(3))
+    assert min(measure_cpu_seconds(16_000) for _ in range(3)) < 30 * small + 0.2
 
 
 def test_what_people_type_holds_secrets_too() -> None:
     typed = b"$ vault operator unseal abcDEF123xyz==\n$ vault login --token abc123\n$ vault operator unseal -status\n"
-    found: Counter[str] = Counter()
-    told = b"".join(masked([typed], found))
-    assert len(told) == len(typed)
-    assert b"abc" not in told and b"unseal -status" in told
+    counts: Counter[str] = Counter()
+    output = b"".join(masked([typed], counts))
+    assert len(output) == len(typed)
+    assert b"abc" not in output and b"unseal -status" in output

@@ -1,4 +1,4 @@
-"""What the place of a file says of it, as each program lays out its bundle and as people name what they save."""
+"""Test inferring a file's origin from tool-generated paths and user-chosen names."""
 
 from __future__ import annotations
 
@@ -98,12 +98,12 @@ NAMES = TRIED.split("\n")[1:-1:2]
 SAYS = TRIED.split("\n")[2::2]
 
 
-@pytest.mark.parametrize(("name", "says"), list(zip(NAMES, SAYS, strict=True)))
-def test_a_place_says_whose_file_it_is_and_which_command_gives_the_same(name: str, says: str) -> None:
-    said = dict(about(name)[0])
-    command = said.pop("command", "")
-    parts = " ".join(f"{key}={value}" for key, value in said.items())
-    assert ", ".join(filter(None, (parts, command))) == says.strip()
+@pytest.mark.parametrize(("name", "expected"), list(zip(NAMES, SAYS, strict=True)))
+def test_origin_and_command_are_inferred(name: str, expected: str) -> None:
+    origin = dict(about(name)[0])
+    command = origin.pop("command", "")
+    parts = " ".join(f"{key}={value}" for key, value in origin.items())
+    assert ", ".join(filter(None, (parts, command))) == expected.strip()
 
 
 NOTHING = """
@@ -118,18 +118,18 @@ def test_a_name_that_says_nothing_is_not_made_to(name: str) -> None:
 
 
 def test_every_layout_is_tried_here() -> None:
-    """A row that no name above reaches is one that an earlier row hides, or that nobody has tried."""
+    """An unmatched layout is either untested or shadowed by an earlier one."""
 
-    def row(name: str) -> str:
-        return next(place.path for place in PLACES if re.search(rf"(?:^|/){place.path}$", name))
+    def find_pattern(name: str) -> str:
+        return next(layout.path for layout in PLACES if re.search(rf"(?:^|/){layout.path}$", name))
 
-    assert {place.path for place in PLACES} == {row(name) for name in NAMES}
+    assert {layout.path for layout in PLACES} == {find_pattern(name) for name in NAMES}
 
 
 @pytest.mark.timeout(PATIENCE_S)
 @pytest.mark.parametrize("piece", ["a-", "a1.", "-1", "x/", "1"])
 def test_no_name_takes_long(piece: str) -> None:
-    """An archive may have names of any length; a way back over one of a million letters would take days."""
+    """Archive member names can be any length. Backtracking over a million characters would take days."""
     for start in ("", "etcd-", "vault-0"):
         about((start + piece * LONGEST)[:LONGEST])
         about(start + piece * 10**6)

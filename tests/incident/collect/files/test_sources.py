@@ -1,4 +1,4 @@
-"""What a person names becomes texts in the incident's folder, and what does not is named with the reason."""
+"""Test importing files into an incident folder and reporting skipped inputs."""
 
 from __future__ import annotations
 
@@ -37,14 +37,14 @@ def test_files_folders_and_archives_are_named_from_there_on(case: Path, read: Ca
     (case / "old.tgz").write_bytes(tar_of({"var/log/b.log": b"t"}))
     single = case.parent / "single.txt"
     single.write_text("s")
-    found = read(case, single)
-    assert found.texts == {
+    result = read(case, single)
+    assert result.texts == {
         "deep/er/a.log": "a",
         "support.zip/10.20.1.11/dmesg.log": "z",
         "old.tgz/var/log/b.log": "t",
         "single.txt": "s",
     }
-    assert not found.why
+    assert not result.why
 
 
 def test_a_copy_is_where_its_name_says_and_has_the_digest_that_is_told(case: Path, read: Callable) -> None:
@@ -62,7 +62,7 @@ def test_a_copy_is_where_its_name_says_and_has_the_digest_that_is_told(case: Pat
 def test_a_packed_file_is_known_by_its_bytes_whatever_its_name(
     pack: Callable[[bytes], bytes], case: Path, read: Callable
 ) -> None:
-    (case / "audit.log").write_bytes(pack(LINE) + pack(LINE))  # rotation puts one behind the other
+    (case / "audit.log").write_bytes(pack(LINE) + pack(LINE))  # log rotation can concatenate streams
     (case / "logs.tar").write_bytes(pack(tar_of({"b.log": b"b"}, mode="w:")))
     assert read(case).texts == {"audit.log": (2 * LINE).decode(), "logs.tar/b.log": "b"}
 
@@ -89,17 +89,17 @@ def test_files_of_one_name_in_two_folders_are_told_apart(case: Path, read: Calla
 
 
 def test_standard_input_is_read(read: Callable) -> None:
-    theirs, ours = os.pipe()
-    before = os.dup(0)
+    read_fd, write_fd = os.pipe()
+    saved_stdin = os.dup(0)
     try:
-        os.dup2(theirs, 0)
-        os.write(ours, gzip.compress(LINE))
-        os.close(ours)
+        os.dup2(read_fd, 0)
+        os.write(write_fd, gzip.compress(LINE))
+        os.close(write_fd)
         assert read("-").texts == {"standard-input": LINE.decode()}
     finally:
-        os.dup2(before, 0)
-        os.close(before)
-        os.close(theirs)
+        os.dup2(saved_stdin, 0)
+        os.close(saved_stdin)
+        os.close(read_fd)
 
 
 @pytest.mark.parametrize(
@@ -158,9 +158,9 @@ def test_what_is_no_evidence_is_named_with_the_reason(
 ) -> None:
     (case / "thing").write_bytes(data)
     (case / "etcd.log").write_bytes(LINE)
-    found = read(case)
-    assert list(found.texts) == ["etcd.log"]
-    assert why in found.why["thing"]
+    result = read(case)
+    assert list(result.texts) == ["etcd.log"]
+    assert why in result.why["thing"]
 
 
 def test_what_cannot_be_opened_is_named_and_the_rest_is_read(case: Path, read: Callable) -> None:
@@ -170,9 +170,9 @@ def test_what_cannot_be_opened_is_named_and_the_rest_is_read(case: Path, read: C
     (case / "again.log").symlink_to("here.log")
     (case / "out.log").symlink_to("/etc/hostname")
     (case / "lost.log").symlink_to("nowhere")
-    found = read(case, case / "her.log", "/dev/zero")
-    assert list(found.texts) == ["here.log"]
-    assert found.why == {
+    result = read(case, case / "her.log", "/dev/zero")
+    assert list(result.texts) == ["here.log"]
+    assert result.why == {
         "pipe": "is a named pipe, not a file",
         "empty": "is an empty folder",
         "again.log": "is a link; its target is read separately",
@@ -186,25 +186,25 @@ def test_what_cannot_be_opened_is_named_and_the_rest_is_read(case: Path, read: C
 def test_one_file_twice_is_read_once_and_said(case: Path, read: Callable) -> None:
     (case / "etcd.log").write_bytes(LINE)
     (case / "etcd copy.log").write_bytes(LINE)
-    found = read(case)
-    assert list(found.texts) == ["etcd copy.log"]
-    assert found.why == {"etcd.log": "is identical to etcd copy.log"}
+    result = read(case)
+    assert list(result.texts) == ["etcd copy.log"]
+    assert result.why == {"etcd.log": "is identical to etcd copy.log"}
 
 
 def test_two_machines_that_say_the_same_are_both_read(case: Path, read: Callable) -> None:
     same = {f"10.20.{n}.11/summary": b"Tag: v1.12.1\n" for n in (1, 2)}
     (case / "support.zip").write_bytes(zip_of(same))
-    found = read(case)
-    assert [source.about["machine"] for source in found.sources] == ["10.20.1.11", "10.20.2.11"]
+    result = read(case)
+    assert [source.about["machine"] for source in result.sources] == ["10.20.1.11", "10.20.2.11"]
 
 
 def test_an_incident_within_what_is_named_is_not_read_again(case: Path, read: Callable) -> None:
     (case / "etcd.log").write_bytes(LINE)
     earlier = opened([case / "etcd.log"], case / "earlier")
     assert len(list(earlier)) == 1
-    found = read(case)
-    assert list(found.texts) == ["etcd.log"]
-    assert "incident folder" in found.why["earlier"]
+    result = read(case)
+    assert list(result.texts) == ["etcd.log"]
+    assert "incident folder" in result.why["earlier"]
 
 
 def test_what_was_collected_for_an_incident_is_read_where_it_is_named_by_itself(
@@ -220,23 +220,23 @@ def test_what_was_collected_for_an_incident_is_read_where_it_is_named_by_itself(
 def test_the_folder_may_lie_in_what_is_named(case: Path) -> None:
     (case / "etcd.log").write_bytes(LINE)
     for _ in range(2):
-        found = opened([case], case / "incident")
-        assert [source.name for source in found] == ["etcd.log"]
-        assert not found.not_read
+        result = opened([case], case / "incident")
+        assert [source.name for source in result] == ["etcd.log"]
+        assert not result.not_read
 
 
 def test_a_folder_with_files_of_others_is_never_written_to(case: Path) -> None:
     (case / "etcd.log").write_bytes(LINE)
-    theirs = case.parent / "theirs"
-    (theirs / "sources").mkdir(parents=True)
-    (theirs / "sources" / "thesis.txt").write_text("dear")
+    unrelated = case.parent / "theirs"
+    (unrelated / "sources").mkdir(parents=True)
+    (unrelated / "sources" / "thesis.txt").write_text("dear")
     with pytest.raises(InputError, match="contains files that meshlab did not write"):
-        opened([case], theirs)
-    (theirs / "incident.json").write_text('{"format": "meshlab-incident-1"}')
+        opened([case], unrelated)
+    (unrelated / "incident.json").write_text('{"format": "meshlab-incident-1"}')
     with pytest.raises(InputError, match="contains files that meshlab did not write"):
-        opened([case], theirs)
-    assert (theirs / "sources" / "thesis.txt").read_text() == "dear"
-    assert not (theirs / "sources.json").exists()
+        opened([case], unrelated)
+    assert (unrelated / "sources" / "thesis.txt").read_text() == "dear"
+    assert not (unrelated / "sources.json").exists()
 
 
 def test_what_lies_in_the_folder_itself_is_refused_before_anything_is_lost(case: Path) -> None:
@@ -266,12 +266,12 @@ def test_ctrl_c_in_the_middle_of_a_file_leaves_no_half_of_it(
     (case / "a.log").write_text("a")
     (case / "b.log").write_text("b")
 
-    def interrupted(parts: Iterable[bytes], found: object) -> Iterator[bytes]:
+    def interrupt_masking(parts: Iterable[bytes], found: object) -> Iterator[bytes]:
         yield b"half"
         raise KeyboardInterrupt
 
     with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
-        patch.setattr(opening, "masked", interrupted)
+        patch.setattr(opening, "masked", interrupt_masking)
         read(case)
     assert [path.name for path in (case.parent / "incident").iterdir()] == ["sources.json"]
     assert read(case).texts == {"a.log": "a", "b.log": "b"}
@@ -299,9 +299,9 @@ def test_the_list_says_what_was_masked_and_what_is_missing(case: Path, read: Cal
     (case / "photo").write_bytes(b"\x89PNG\r\n\x1a\n")
     [source] = read(case).sources
     assert source.path.read_text() == "token: xxxxxxxxxxxxxxxxxxxxxxx\n"
-    listed = json.loads((case.parent / "incident" / "sources.json").read_text())
-    assert listed["sources"][0]["masked"] == source.masked == {"token": 1}
-    assert listed["not_read"] == [{"name": "photo", "why": "is an image"}]
+    index = json.loads((case.parent / "incident" / "sources.json").read_text())
+    assert index["sources"][0]["masked"] == source.masked == {"token": 1}
+    assert index["not_read"] == [{"name": "photo", "why": "is an image"}]
 
 
 def test_a_file_of_one_long_line_takes_little_memory(case: Path) -> None:

@@ -106,16 +106,16 @@ def test_both_layouts_give_node_state_and_history(
         f"{resources}/etcfilespecs.files.talos.dev.yaml": "spec:\n  contents:\n  - 104\n",
     }
     result = read(tmp_path, {f"{node}/{name}": text for name, text in files.items()})
-    noted = list(rows(result.folder))
-    every = list(rows(result.folder, of_note=False))
-    assert {row.component for row in every} == {"oak"}
-    assert [row.actor for row in every if row.source.endswith("cri.log")] == ["containerd"]
-    state = {row.keys["name"]: row.keys["healthy"] for row in noted if "capture" in row.keys}
+    notable_rows = list(rows(result.folder))
+    all_rows = list(rows(result.folder, of_note=False))
+    assert {row.component for row in all_rows} == {"oak"}
+    assert [row.actor for row in all_rows if row.source.endswith("cri.log")] == ["containerd"]
+    state = {row.keys["name"]: row.keys["healthy"] for row in notable_rows if "capture" in row.keys}
     assert state == {"kubelet": False, "machined": True}
-    assert [sum(row.kind == "started" for row in some) for some in (every, noted)] == [3, 1]
-    (failed,) = (row for row in noted if row.kind == "unhealthy" and row.dated)
+    assert [sum(row.kind == "started" for row in subset) for subset in (all_rows, notable_rows)] == [3, 1]
+    (failed,) = (row for row in notable_rows if row.kind == "unhealthy" and row.dated)
     assert (failed.line, round(failed.time - TEN)) == (4, 3000)
-    assert ["etcfilespecs" in one.name for one in result.not_read] == [True]
+    assert ["etcfilespecs" in entry.name for entry in result.not_read] == [True]
     assert not list(result.folder.rglob("etcfilespecs*"))
 
 
@@ -180,7 +180,8 @@ def test_dump_sections_have_their_own_pod_and_program(tmp_path: Path) -> None:
     dump += section("dns", "dns-0", klog(1, "second") + "no final newline")
     result = read(tmp_path, {"dump.txt": dump})
     assert [
-        (one.component, one.program, one.text, round(one.times[0] - TEN)) for one in templates(result.folder)
+        (entry.component, entry.program, entry.text, round(entry.times[0] - TEN))
+        for entry in templates(result.folder)
     ] == [
         ("oak", "kube-scheduler", "first", 50),
         ("dns-0", "dns", "second", 1),
@@ -217,7 +218,7 @@ def test_templates_ignore_identifiers_and_keep_reasons_apart(tmp_path: Path) -> 
     long = "while syncing " * 100
     reasons = ["i/o timeout", "i/o timeout", "permission denied", "i/o timeout"]
     log = "".join(
-        klog(n, f"web-{n * 7919:x} at 10.0.0.{n * 50} {long}: {why}") for n, why in enumerate(reasons)
+        klog(n, f"web-{n * 7919:x} at 10.0.0.{n * 50} {long}: {reason}") for n, reason in enumerate(reasons)
     )
     common, rare = templates(read(tmp_path, {"a.log": log}).folder)
     assert (common.lines.tolist(), rare.lines.tolist()) == ([1, 2, 4], [3])
@@ -227,29 +228,29 @@ def test_templates_ignore_identifiers_and_keep_reasons_apart(tmp_path: Path) -> 
 def test_quoted_lines_are_original_but_masked(tmp_path: Path) -> None:
     token = "hvs." + "Ab3" * 10
     folder = read(tmp_path, {"a.log": klog(0, "one") + klog(1, f"\x1b[31mbad token {token}")}).folder
-    found = original_lines(folder, ["a.log:1", "a.log:2", "a.log:3", "b.log:1", "../sources.json:1"])
-    assert list(found) == ["a.log:1", "a.log:2"]
-    assert found["a.log:1"] == klog(0, "one").strip()
-    assert "] bad token" in found["a.log:2"]
-    assert "Ab3" not in found["a.log:2"]
+    actual = original_lines(folder, ["a.log:1", "a.log:2", "a.log:3", "b.log:1", "../sources.json:1"])
+    assert list(actual) == ["a.log:1", "a.log:2"]
+    assert actual["a.log:1"] == klog(0, "one").strip()
+    assert "] bad token" in actual["a.log:2"]
+    assert "Ab3" not in actual["a.log:2"]
 
 
 def test_a_quote_includes_the_result_on_later_lines(tmp_path: Path) -> None:
     loss = "3 packets transmitted, 0 received, 100% packet loss, time 2040ms"
     ping = f"PING 10.0.0.9 (10.0.0.9) 56(84) bytes of data.\n\n--- 10.0.0.9 ping statistics ---\n{loss}\n"
     folder = read(tmp_path, {"a.txt": ping, "b.log": klog(0, "sync failed:") + "  disk full\n"}).folder
-    found = original_lines(folder, ["a.txt:1", "b.log:1"])
-    assert found["a.txt:1"].endswith(loss)
-    assert found["b.log:1"] == klog(0, "sync failed: disk full").strip()
+    actual = original_lines(folder, ["a.txt:1", "b.log:1"])
+    assert actual["a.txt:1"].endswith(loss)
+    assert actual["b.log:1"] == klog(0, "sync failed: disk full").strip()
 
 
 def test_a_log_that_begins_inside_a_line_is_wrapped(tmp_path: Path) -> None:
     log = etcd(1, "one") + etcd(9, "two")
     spans = log_spans(read(tmp_path, {"whole.log": log, "cut.log": log[20:]}).folder)
-    found = {
+    actual = {
         name: (round(span.first - TEN), round(span.last - TEN), span.wrapped) for name, span in spans.items()
     }
-    assert found == {"whole.log": (1, 9, False), "cut.log": (9, 9, True)}
+    assert actual == {"whole.log": (1, 9, False), "cut.log": (9, 9, True)}
 
 
 @pytest.mark.parametrize(("old", "new"), [("\n", "\r"), ("\n", "\r\n"), (" ", "\xa0")])
@@ -291,8 +292,8 @@ def test_dmesg_is_not_corrected_twice_for_a_clock_step(tmp_path: Path) -> None:
         + dmesg(4, "adjusting time (jump) by 2h0m0s via 10.0.0.9, state TIME_OK")
         + dmesg(6, "after")
     )
-    found = rows(read(tmp_path, {"10.0.0.5/dmesg.log": log}).folder, of_note=False)
-    assert [row.time - TEN for row in found] == pytest.approx([1, 4, 6], abs=1.5)
+    actual = rows(read(tmp_path, {"10.0.0.5/dmesg.log": log}).folder, of_note=False)
+    assert [row.time - TEN for row in actual] == pytest.approx([1, 4, 6], abs=1.5)
 
 
 def test_a_store_without_the_added_columns_opens(tmp_path: Path) -> None:
@@ -301,12 +302,14 @@ def test_a_store_without_the_added_columns_opens(tmp_path: Path) -> None:
     for file, added in ((FILE, ["form", "writer"]), (CONCLUDED, ["node", "duplicate"])):
         parquet.write_table(parquet.read_table(folder / file).drop_columns(added), folder / file)
     assert list(rows(folder)) == before
-    assert [one.component for one in templates(folder)] == ["master-1"]
+    assert [entry.component for entry in templates(folder)] == ["master-1"]
 
 
 def test_metric_descriptions_are_not_log_messages(tmp_path: Path) -> None:
     metrics = "# HELP checks_total The number of failed checks\n# TYPE checks_total counter\nchecks_total 0\n"
-    assert [one.lines.tolist() for one in templates(read(tmp_path, {"metrics.txt": metrics}).folder)] == [[3]]
+    assert [entry.lines.tolist() for entry in templates(read(tmp_path, {"metrics.txt": metrics}).folder)] == [
+        [3]
+    ]
 
 
 def test_a_voter_without_a_status_counts_in_the_total() -> None:

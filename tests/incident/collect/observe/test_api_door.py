@@ -1,4 +1,4 @@
-"""Questions to the API over several endpoints: silence of one must not look like an outage of all."""
+"""Test API probe failover: one unresponsive endpoint must not look like an API outage."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def certificate(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, str]:
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "test API")])
     now = datetime.now(UTC)
-    made = (
+    created = (
         x509.CertificateBuilder()
         .subject_name(name)
         .issuer_name(name)
@@ -53,7 +53,7 @@ def certificate(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, str]:
         .add_extension(x509.BasicConstraints(ca=True, path_length=None), True)
         .sign(key, hashes.SHA256())
     )
-    pem = made.public_bytes(serialization.Encoding.PEM).decode()
+    pem = created.public_bytes(serialization.Encoding.PEM).decode()
     path = tmp_path_factory.mktemp("tls") / "server.pem"
     path.write_text(
         pem
@@ -87,7 +87,7 @@ def serving(
     patience_s: float = PATIENCE_S,
     dial: Callable[[str], str] = str,
 ) -> Iterator[ApiProbeClient]:
-    """API servers on the loopback addresses given; one whose answer is None keeps its client waiting."""
+    """Start API servers on loopback addresses and yield a client. A handler that returns None hangs."""
     release = threading.Event()
     servers: list[ThreadingHTTPServer] = []
     port = 0
@@ -99,15 +99,15 @@ def serving(
 
             def _serve(self) -> None:
                 body = self.rfile.read(int(self.headers.get("Content-Length") or 0))
-                found = self.says(self.command, self.path, body)
-                if found is None:
+                response = self.says(self.command, self.path, body)
+                if response is None:
                     release.wait(PATIENCE_S)
                     self.close_connection = True
                     return
-                self.send_response(found[0])
-                self.send_header("Content-Length", str(len(found[1])))
+                self.send_response(response[0])
+                self.send_header("Content-Length", str(len(response[1])))
                 self.end_headers()
-                self.wfile.write(found[1])
+                self.wfile.write(response[1])
 
             do_GET = do_POST = do_PATCH = _serve
 
@@ -121,14 +121,14 @@ def serving(
         port = server.server_address[1]
         threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.05}, daemon=True).start()
         servers.append(server)
-    door = ApiProbeClient(
+    client = ApiProbeClient(
         {a: a for a in answers}, kubeconfig(certificate[1]), port=port, patience_s=patience_s, dial=dial
     )
     try:
-        yield door
+        yield client
     finally:
         release.set()
-        door.close()
+        client.close()
         for server in servers:
             server.shutdown()
             server.server_close()
@@ -147,46 +147,48 @@ def silent(*_: object) -> None:
 
 
 def test_a_silent_endpoint_costs_less_than_a_clients_patience(certificate, monkeypatch):
-    with serving(certificate, {OTHER: silent, GOOD: lambda *_: json_answer(200, {})}) as door:
-        assert door.ask("GET", "/livez").endpoint == GOOD
+    with serving(certificate, {OTHER: silent, GOOD: lambda *_: json_answer(200, {})}) as client:
+        assert client.ask("GET", "/livez").endpoint == GOOD
         monkeypatch.setattr(
             "meshlab.incident.collect.observe.api_client.HEDGE_S", PATIENCE_S
-        )  # one is asked, no second
-        assert door.ask("GET", "/livez", patience_s=60.0).endpoint == GOOD
+        )  # disables hedging
+        assert client.ask("GET", "/livez", patience_s=60.0).endpoint == GOOD
 
 
 def test_a_server_that_came_back_at_another_address_is_found_there(certificate):
-    """An instance that was stopped has another public address; the way is asked for only after a silence."""
-    places = [OTHER, GOOD]
-    with serving(certificate, {GOOD: lambda *_: json_answer(200, {})}, dial=lambda _: places.pop(0)) as door:
+    """A restarted instance gets a new public address. The client resolves it only after a failure."""
+    addresses = [OTHER, GOOD]
+    with serving(
+        certificate, {GOOD: lambda *_: json_answer(200, {})}, dial=lambda _: addresses.pop(0)
+    ) as client:
         with pytest.raises(Silent):
-            door.ask("GET", "/livez")
-        until(lambda: not places, "the second look for it")
-        assert [door.ask("GET", "/livez").status for _ in range(3)] == [200] * 3
+            client.ask("GET", "/livez")
+        until(lambda: not addresses, "the second look for it")
+        assert [client.ask("GET", "/livez").status for _ in range(3)] == [200] * 3
 
 
 def test_a_server_to_which_no_way_leads_is_no_silent_one(certificate):
-    """An SSH host that falls silent during a watch is no outage of what lies behind it."""
-    gone: list[str] = []
+    """Losing an SSH bastion is not an outage of the servers behind it."""
+    unroutable: list[str] = []
 
     def dial(address: str) -> str:
-        if address in gone:
+        if address in unroutable:
             raise NoWay("no way through bastion: it does not answer")
         return address
 
-    def way_is_known_to_be_gone() -> bool:
+    def is_route_loss_detected() -> bool:
         try:
-            return not door.ask("GET", "/livez")
+            return not client.ask("GET", "/livez")
         except Silent:
             return False
         except NoPath as error:
             return "through bastion" in str(error)
 
-    with serving(certificate, {GOOD: silent}, patience_s=0.5, dial=dial) as door:
+    with serving(certificate, {GOOD: silent}, patience_s=0.5, dial=dial) as client:
         with pytest.raises(Silent):
-            door.ask("GET", "/livez")
-        gone.append(GOOD)
-        until(way_is_known_to_be_gone, "the look at the way")
+            client.ask("GET", "/livez")
+        unroutable.append(GOOD)
+        until(is_route_loss_detected, "the look at the way")
 
 
 def test_one_server_behind_a_dead_ssh_host_keeps_nobody_from_the_others(certificate):
@@ -196,40 +198,40 @@ def test_one_server_behind_a_dead_ssh_host_keeps_nobody_from_the_others(certific
         return address
 
     answers = {OTHER: silent, GOOD: lambda *_: json_answer(200, {})}
-    with serving(certificate, answers, dial=dial) as door:
-        assert door.ask("GET", "/livez").endpoint == GOOD
+    with serving(certificate, answers, dial=dial) as client:
+        assert client.ask("GET", "/livez").endpoint == GOOD
 
 
 def test_when_every_endpoint_is_silent_so_is_the_api(certificate):
-    with serving(certificate, {GOOD: silent}, patience_s=0.5) as door, pytest.raises(Silent):
-        door.ask("GET", "/livez")
+    with serving(certificate, {GOOD: silent}, patience_s=0.5) as client, pytest.raises(Silent):
+        client.ask("GET", "/livez")
 
 
 def test_a_write_makes_its_lease_once_and_then_renews_it(certificate):
-    made: set[str] = set()
-    asked: list[str] = []
+    created: set[str] = set()
+    requests: list[str] = []
 
     def api(method: str, path: str, body: bytes) -> tuple[int, bytes]:
-        asked.append(method)
+        requests.append(method)
         if method == "POST":
-            made.add(json.loads(body)["kind"])
+            created.add(json.loads(body)["kind"])
             return json_answer(201, {})
-        return json_answer(200, {}) if "Lease" in made else status(404, "not found")
+        return json_answer(200, {}) if "Lease" in created else status(404, "not found")
 
-    with serving(certificate, {GOOD: api}) as door:
-        probe = WriteProbe(door)
+    with serving(certificate, {GOOD: api}) as client:
+        probe = WriteProbe(client)
         assert probe.ask() == {"endpoint": GOOD}
         assert probe.ask() == {"endpoint": GOOD}
-    assert made == {"Namespace", "Lease"}
-    assert asked == ["PATCH", "POST", "POST", "PATCH", "PATCH"]
+    assert created == {"Namespace", "Lease"}
+    assert requests == ["PATCH", "POST", "POST", "PATCH", "PATCH"]
 
 
 def test_an_api_without_its_etcd_refuses_the_write_in_its_own_words(certificate):
-    with serving(certificate, {GOOD: lambda *_: status(500, "etcdserver: request timed out")}) as door:
+    with serving(certificate, {GOOD: lambda *_: status(500, "etcdserver: request timed out")}) as client:
         with pytest.raises(Refused, match="request timed out"):
-            WriteProbe(door).ask()
+            WriteProbe(client).ask()
         with pytest.raises(NoPath, match="request timed out"):
-            PodLine(door, "vault", "vault-0", 8200, "https").ask("GET", "/v1/sys/health")
+            PodLine(client, "vault", "vault-0", 8200, "https").ask("GET", "/v1/sys/health")
 
 
 def test_a_pod_that_does_not_answer_is_silent_while_the_api_does(certificate):
@@ -237,10 +239,10 @@ def test_a_pod_that_does_not_answer_is_silent_while_the_api_does(certificate):
         return json_answer(200, {}) if path == "/livez" else None
 
     with (
-        serving(certificate, {GOOD: api}, patience_s=3.0) as door,
+        serving(certificate, {GOOD: api}, patience_s=3.0) as client,
         pytest.raises(Silent, match="the pod"),
     ):
-        PodLine(door, "vault", "vault-0", 8200, "https").ask("GET", "/v1/sys/health")
+        PodLine(client, "vault", "vault-0", 8200, "https").ask("GET", "/v1/sys/health")
 
 
 @pytest.mark.parametrize(
@@ -258,16 +260,16 @@ def test_a_pod_that_does_not_answer_is_silent_while_the_api_does(certificate):
     ],
 )
 def test_the_proxys_errors_tell_pod_from_api(certificate, code, message, error):
-    with serving(certificate, {GOOD: lambda *_: status(code, message)}) as door, pytest.raises(error):
-        PodLine(door, "vault", "vault-0", 8200, "https").ask("GET", "/x")
+    with serving(certificate, {GOOD: lambda *_: status(code, message)}) as client, pytest.raises(error):
+        PodLine(client, "vault", "vault-0", 8200, "https").ask("GET", "/x")
 
 
 def test_where_all_answers_are_slow_the_next_server_is_asked_later_and_still_in_time():
-    assert [hedge_after(usual_s, 4.0) for usual_s in (0.01, 0.25, 3.0)] == [0.6, 1.0, 2.0]
+    assert [hedge_after(latency_s, 4.0) for latency_s in (0.01, 0.25, 3.0)] == [0.6, 1.0, 2.0]
 
 
 class Ways:
-    """In the place of a door: whom large questions reach, and whom small ones."""
+    """An API client configured with the targets that large and small requests can reach."""
 
     def __init__(self, large: tuple[str, ...], small: tuple[str, ...]) -> None:
         self._reached = {True: large, False: small}
@@ -280,8 +282,8 @@ class Ways:
 
 @pytest.mark.parametrize("large", [("api", "pod"), ("api",)])
 def test_a_way_is_narrow_where_only_small_questions_reach_the_pod(large):
-    line = PodLine(Ways(large, ("api", "pod")), "chains", "tron-0", 8090)
-    assert line.takes_large() is ("pod" in large)
+    proxy = PodLine(Ways(large, ("api", "pod")), "chains", "tron-0", 8090)
+    assert proxy.takes_large() is ("pod" in large)
 
 
 @pytest.mark.parametrize(("large", "small"), [((), ("api", "pod")), (("api",), ("api",)), ((), ())])
@@ -298,8 +300,8 @@ def test_a_sealed_vault_answers_503_and_is_sealed_not_silent(certificate):
         paths.append(path)
         return json_answer(503, body)
 
-    with serving(certificate, {GOOD: api}) as door:
-        answer = probe_vault(PodLine(door, "vault", "vault-1", 8200, "https"), "vault-1")
+    with serving(certificate, {GOOD: api}) as client:
+        answer = probe_vault(PodLine(client, "vault", "vault-1", 8200, "https"), "vault-1")
     assert answer == {"pod": "vault-1", **body}
     assert paths == ["/api/v1/namespaces/vault/pods/https:vault-1:8200/proxy/v1/sys/health"]
 
@@ -315,8 +317,8 @@ def test_a_sealed_vault_answers_503_and_is_sealed_not_silent(certificate):
     ],
 )
 def test_each_chain_is_asked_in_its_own_words(certificate, role, reply, syncing, lag):
-    with serving(certificate, {GOOD: lambda *_: json_answer(200, reply)}) as door:
-        answer = ChainProbe(role, role, PodLine(door, "chains", f"{role}-0", 8899)).ask()
+    with serving(certificate, {GOOD: lambda *_: json_answer(200, reply)}) as client:
+        answer = ChainProbe(role, role, PodLine(client, "chains", f"{role}-0", 8899)).ask()
     assert answer["syncing"] is syncing
     assert lag is None or answer["lag"] == lag
 
@@ -328,38 +330,41 @@ def test_a_kubeconfig_that_cannot_be_used_is_said_without_showing_it():
 
 
 def test_a_long_answer_is_asked_for_once_and_the_next_server_is_tried_where_one_refuses(certificate):
-    asked: list[str] = []
+    requests: list[str] = []
 
-    def of(name: str, *answer: object) -> Answer:
-        def says(method: str, path: str, body: bytes) -> tuple[int, bytes]:
-            asked.append(f"{name} {path}")
+    def make_handler(name: str, *answer: object) -> Answer:
+        def respond(method: str, path: str, body: bytes) -> tuple[int, bytes]:
+            requests.append(f"{name} {path}")
             return status(500, "etcdserver: request timed out") if name == "ill" else json_answer(200, {})
 
-        return says
+        return respond
 
-    with serving(certificate, {OTHER: of("ill"), GOOD: of("well")}) as door:
-        assert [door.read("/api/v1/events").endpoint for _ in range(2)] == [GOOD] * 2
-        assert asked == ["ill /api/v1/events", "well /api/v1/events", "well /api/v1/events"]
-        assert door.read("/metrics", OTHER).status == 500
+    with serving(certificate, {OTHER: make_handler("ill"), GOOD: make_handler("well")}) as client:
+        assert [client.read("/api/v1/events").endpoint for _ in range(2)] == [GOOD] * 2
+        assert requests == ["ill /api/v1/events", "well /api/v1/events", "well /api/v1/events"]
+        assert client.read("/metrics", OTHER).status == 500
 
 
 def test_a_long_answer_is_asked_for_again_where_etcd_had_no_leader(certificate):
     answers = [status(500, "etcdserver: leader changed"), json_answer(200, {})]
-    with serving(certificate, {GOOD: lambda *_: answers.pop(0)}) as door:
-        assert door.read("/api/v1/events").status == 200
+    with serving(certificate, {GOOD: lambda *_: answers.pop(0)}) as client:
+        assert client.read("/api/v1/events").status == 200
 
 
 def test_behind_a_relay_its_own_silence_is_told_from_that_of_the_api(certificate):
-    """Through Omni one endpoint stands for all API servers, and for Omni itself."""
-    authority = kubeconfig(certificate[1])
+    """With Omni, a single endpoint represents both Omni and all API servers."""
+    config = kubeconfig(certificate[1])
 
-    def through(port: int) -> ApiProbeClient:
-        return ApiProbeClient({"omni": GOOD}, authority, port=port, patience_s=PATIENCE_S, relay="Omni")
+    def connect_via_omni(port: int) -> ApiProbeClient:
+        return ApiProbeClient({"omni": GOOD}, config, port=port, patience_s=PATIENCE_S, relay="Omni")
 
-    with serving(certificate, {GOOD: lambda *_: (502, b"proxy error\n")}) as door:
-        (port,) = (endpoint._port for endpoint in door._endpoints.values())
-        with closing(through(port)) as omni, pytest.raises(Silent, match="omni: Omni reaches no API server"):
+    with serving(certificate, {GOOD: lambda *_: (502, b"proxy error\n")}) as client:
+        (port,) = (endpoint._port for endpoint in client._endpoints.values())
+        with (
+            closing(connect_via_omni(port)) as omni,
+            pytest.raises(Silent, match="omni: Omni reaches no API server"),
+        ):
             omni.ask("GET", "/livez")
-        assert door.ask("GET", "/livez").status == 502, "what a pod may say through the API"
-    with closing(through(port)) as omni, pytest.raises(NoPath, match="omni: Omni does not answer"):
+        assert client.ask("GET", "/livez").status == 502, "what a pod may say through the API"
+    with closing(connect_via_omni(port)) as omni, pytest.raises(NoPath, match="omni: Omni does not answer"):
         omni.ask("GET", "/livez")

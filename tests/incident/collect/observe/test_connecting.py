@@ -1,4 +1,4 @@
-"""What an observer makes of ways that cannot be gone."""
+"""Test observer connections when routes are unavailable."""
 
 from __future__ import annotations
 
@@ -31,24 +31,24 @@ def test_a_watch_that_cannot_begin_closes_the_ways_that_it_opened(
 ) -> None:
     closed: list[bool] = []
 
-    class Away(Private):
+    class UnavailableRoute(Private):
         def address(self, machine: str) -> str:
             raise NoWay(WHY)
 
         def close(self) -> None:
             closed.append(True)
 
-    monkeypatch.setitem(WAYS, "private", Away)
-    strongbox = Strongbox(tmp_path / "box", tmp_path / "key")
-    strongbox.put(TALOSCONFIG, Talosconfig.issue(SecretsBundle.generate(), "hybrid").to_yaml())
-    strongbox.put(KUBECONFIG, kubeconfig(pki.new_authority("ecdsa")))
+    monkeypatch.setitem(WAYS, "private", UnavailableRoute)
+    secret_store = Strongbox(tmp_path / "box", tmp_path / "key")
+    secret_store.put(TALOSCONFIG, Talosconfig.issue(SecretsBundle.generate(), "hybrid").to_yaml())
+    secret_store.put(KUBECONFIG, kubeconfig(pki.new_authority("ecdsa")))
     with pytest.raises(NoWay, match=WHY):
-        connect(cluster, Target.for_loopback(tmp_path), strongbox)
+        connect(cluster, Target.for_loopback(tmp_path), secret_store)
     assert closed == [True]
 
 
 def test_nothing_is_said_of_machines_to_which_no_way_leads(cluster: Topology) -> None:
-    """Behind an SSH host that was away, machines were said to answer with an error."""
+    """An SSH bastion outage must not be recorded as errors from the machines."""
 
     def talos(machine: str) -> TalosClient:
         raise NoWay(WHY)
@@ -62,11 +62,11 @@ def test_nothing_is_said_of_machines_to_which_no_way_leads(cluster: Topology) ->
     "error", [TalosError("CANCELLED", "Channel closed!", "worker-1", "List"), ValueError("Channel closed!")]
 )
 def test_a_question_whose_connection_we_ended_says_nothing_of_the_machine(error: Exception) -> None:
-    line = TalosLine(lambda: TalosClient("10.40.0.11", None))
+    connection = TalosLine(lambda: TalosClient("10.40.0.11", None))
 
     def cut_off(_: TalosClient) -> None:
-        line.drop()
+        connection.drop()
         raise error
 
     with pytest.raises(NoPath):
-        line.ask(cut_off)
+        connection.ask(cut_off)

@@ -1,4 +1,4 @@
-"""The live probes against emulated Talos machines with real etcd: the leader loses its power, or its process."""
+"""Test live probes on emulated Talos machines with real etcd when the leader fails."""
 
 from __future__ import annotations
 
@@ -30,16 +30,16 @@ from support.clock import PATIENCE_S
 
 
 def masters_only(topology: Topology, addresses: dict[str, str]) -> Topology:
-    """The three masters of the reference, at the addresses of this test."""
-    made = topology.without("dc-1")
+    """Reduce the reference topology to its control-plane nodes, at the given addresses."""
+    reduced = topology.without("dc-1")
     for name, address in addresses.items():
-        made = made.with_component(replace(made.machine(name), address=address))
-    return made
+        reduced = reduced.with_component(replace(reduced.machine(name), address=address))
+    return reduced
 
 
 @dataclass(frozen=True)
 class Watch:
-    """Three masters that run, and an observer who asks them."""
+    """Three running control-plane nodes and their observer."""
 
     masters: list[Machine]
     processes: ProcessTable
@@ -55,17 +55,17 @@ class Watch:
         await asyncio.to_thread(self.observer.watch, PATIENCE_S, None, holds)
 
     def etcd_is(self, state: State) -> bool:
-        seen = self.seen
-        return seen.state_at("etcd", seen.horizon - 0.3) is state
+        timeline = self.seen
+        return timeline.state_at("etcd", timeline.horizon - 0.3) is state
 
 
 @contextlib.asynccontextmanager
 async def watched(
     folder: Path, cluster: Topology, subnet: int, *, silent_s: float = 3.0
 ) -> AsyncIterator[Watch]:
-    """Brings three masters up and watches them until etcd is whole; the watch goes on.
+    """Start three control-plane nodes and an observer, and yield once etcd is healthy.
 
-    Who gives no answer within `silent_s` is unreachable.
+    A machine that does not respond within `timeout_s` counts as unreachable.
     """
     bundle = SecretsBundle.generate()
     async with machines(folder / "site", bundle, subnet) as site:
@@ -93,31 +93,31 @@ async def watched(
 
 @pytest.mark.long
 def test_the_leaders_power_loss_is_seen_dated_and_survived(tmp_path: Path, cluster: Topology) -> None:
-    async def story() -> None:
+    async def run_scenario() -> None:
         async with watched(tmp_path, cluster, 117) as watch:
             observer = watch.observer
             leader = leader_of(watch.seen)
-            struck_at = observer.now
+            injected_at = observer.now
             await next(m for m in watch.masters if m.name == leader).power_off()
-            gone_at = observer.now
+            powered_off_at = observer.now
             await watch.until(
-                lambda: any(e.kind == "election" and e.time > struck_at for e in watch.seen.events)
+                lambda: any(e.kind == "election" and e.time > injected_at for e in watch.seen.events)
             )
             await watch.until(lambda: watch.etcd_is(State.DEGRADED))
             observer.stop()
             sources = Sources(watch.topology, quiet=frozenset({leader}), talos=watch.talos)
             collected = await asyncio.to_thread(collect, sources, tmp_path / "logs")
-        seen = watch.seen
-        lost = next(i for i in seen.of(leader) if i.state is State.UNREACHABLE and i.end > struck_at)
-        asked = observer.samples().of("machine")[leader]
-        last = max(s.sent for s in asked if s.answered)
-        first = min(s.got for s in asked if not s.answered and s.sent > last)
-        assert last <= lost.start <= first and last <= gone_at
-        assert any(i.state is State.NO_LEADER and i.end > last for i in seen.of("etcd"))
-        assert any(i.state is State.DEGRADED for i in seen.of("etcd") if i.start > struck_at)
-        assert any(leader in what for what in collected.missing)
+        timeline = watch.seen
+        lost = next(i for i in timeline.of(leader) if i.state is State.UNREACHABLE and i.end > injected_at)
+        history = observer.samples().of("machine")[leader]
+        last = max(s.sent for s in history if s.answered)
+        first = min(s.got for s in history if not s.answered and s.sent > last)
+        assert last <= lost.start <= first and last <= powered_off_at
+        assert any(i.state is State.NO_LEADER and i.end > last for i in timeline.of("etcd"))
+        assert any(i.state is State.DEGRADED for i in timeline.of("etcd") if i.start > injected_at)
+        assert any(leader in description for description in collected.missing)
 
-    asyncio.run(story())
+    asyncio.run(run_scenario())
 
 
 @pytest.mark.long
@@ -125,34 +125,33 @@ def test_the_leaders_power_loss_is_seen_dated_and_survived(tmp_path: Path, clust
 def test_an_etcd_process_that_ended_on_a_machine_that_lives_is_named_first(
     tmp_path: Path, cluster: Topology
 ) -> None:
-    """Talos starts it anew every five seconds, in vain for a while; the machine answers all the time."""
+    """Talos restarts etcd every five seconds while the machine itself keeps responding."""
 
-    async def story() -> None:
-        # Nobody falls silent here, so that no time-out is needed, and a busy machine looks like no lost one.
+    async def run_scenario() -> None:
+        # No machine goes down here, so a long timeout avoids false outages on a busy host.
         async with watched(tmp_path, cluster, 118, silent_s=PATIENCE_S) as watch:
             leader = leader_of(watch.seen)
-            struck_at = watch.observer.now
-            ending = asyncio.create_task(again_and_again(partial(watch.processes.kill, f"etcd-{leader}")))
-            await watch.until(lambda: watch.observer.now > struck_at + 15 and not watch.etcd_is(State.UP))
-            await end(ending)
+            injected_at = watch.observer.now
+            kill_task = asyncio.create_task(again_and_again(partial(watch.processes.kill, f"etcd-{leader}")))
+            await watch.until(lambda: watch.observer.now > injected_at + 15 and not watch.etcd_is(State.UP))
+            await end(kill_task)
             await watch.until(lambda: watch.etcd_is(State.UP))
             watch.observer.stop()
-        seen = watch.seen
-        assert all(i.state is not State.UNREACHABLE for i in seen.of(leader) if i.start > struck_at)
-        found = explain(watch.topology, seen)
-        assert found.best.name == f"etcd on {leader} exited"
-        assert found.best.fault.at == pytest.approx(struck_at, abs=2.0)
+        timeline = watch.seen
+        assert all(i.state is not State.UNREACHABLE for i in timeline.of(leader) if i.start > injected_at)
+        explanation = explain(watch.topology, timeline)
+        assert explanation.best.name == f"etcd on {leader} exited"
+        assert explanation.best.fault.at == pytest.approx(injected_at, abs=2.0)
 
-    asyncio.run(story())
+    asyncio.run(run_scenario())
 
 
 def leader_of(timeline: Timeline) -> str:
-    """Who leads etcd at the end of what was seen: the first leader, or who was elected last."""
     elected = [e.text.split()[0] for e in timeline.events if e.kind == "election" and e.component == "etcd"]
     return elected[-1] if elected else initial_leaders(timeline)["etcd"]
 
 
 def _voters(asked: dict) -> int:
-    """Members that answer, know a leader and are voters by their last answer."""
+    """Count the members whose latest sample shows a voter with a leader."""
     last = [samples[-1] for samples in asked.values()]
     return sum(s.answered and s.answer["leader"] != "0" and not s.answer["learner"] for s in last)

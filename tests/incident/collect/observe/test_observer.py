@@ -1,4 +1,4 @@
-"""The observer itself: threads, files, and things that do not answer."""
+"""Test the observer's polling threads and samples file."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from support.clock import PATIENCE_S, until
 
 @dataclass
 class Thing:
-    """A probe whose answer the test decides."""
+    """A probe that returns or raises a fixed result, optionally waiting for `gate` first."""
 
     kind: str
     component: str
@@ -39,12 +39,12 @@ class Thing:
 def test_a_machine_that_wakes_late_is_written_down_as_busy(tmp_path: Path):
     ticks = itertools.count()
 
-    class Late(Observer):
+    class DelayedObserver(Observer):
         @property
         def now(self) -> float:
             return float(next(ticks))
 
-    observer = Late([], tmp_path / "s.jsonl")
+    observer = DelayedObserver([], tmp_path / "s.jsonl")
     observer.start()
     until(lambda: observer.samples().items, "the observer writes down that it is late")
     observer.stop()
@@ -62,18 +62,20 @@ def test_a_thing_that_hangs_costs_its_own_poller_only(tmp_path: Path):
     observer = Observer(probes, tmp_path / "s.jsonl", interval_s=0.05)
     observer.start()
 
-    def asked_often() -> bool:
-        asked = observer.samples().of("machine")
-        return all(len(asked.get(f"worker-{n}", ())) >= 4 for n in range(5))
+    def has_enough_samples() -> bool:
+        samples = observer.samples().of("machine")
+        return all(len(samples.get(f"worker-{n}", ())) >= 4 for n in range(5))
 
-    observer.watch(PATIENCE_S, until=asked_often)
+    observer.watch(PATIENCE_S, until=has_enough_samples)
     observer.stop(patience_s=0.2)
     until(
-        lambda: [one.name for one in observer._threads if one.is_alive()] == ["observe-machine-master-1"],
+        lambda: (
+            [thread.name for thread in observer._threads if thread.is_alive()] == ["observe-machine-master-1"]
+        ),
         "all to end but the one that waits",
     )
     gate.set()
-    assert asked_often()
+    assert has_enough_samples()
     assert "master-1" not in observer.samples().of("machine")
 
 
@@ -127,13 +129,13 @@ def test_another_file_is_refused_with_what_was_expected(tmp_path: Path):
 
 
 def test_progress_is_told_what_is_silent(tmp_path: Path):
-    told: list[str] = []
+    reports: list[str] = []
     with Observer(
         [Thing("machine", "master-1", Silent("x"))], tmp_path / "s.jsonl", interval_s=0.05
     ) as observer:
         observer.watch(
             PATIENCE_S,
-            lambda done, total, silent: told.append(silent),
-            until=lambda: "machine of master-1" in told,
+            lambda done, total, unresponsive: reports.append(unresponsive),
+            until=lambda: "machine of master-1" in reports,
         )
-    assert "machine of master-1" in told
+    assert "machine of master-1" in reports

@@ -1,4 +1,4 @@
-"""Answers say which member, which server and which pair it was."""
+"""Test that samples identify the failing member, server, disk or tunnel."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ TWO = {"voters": [IDS[name] for name in MASTERS[:2]], "learners": []}
 
 
 def amiss(seen: Timeline) -> dict[str, State]:
-    return {one.component: one.state for one in seen.parts if one.state is not State.UP}
+    return {entry.component: entry.state for entry in seen.parts if entry.state is not State.UP}
 
 
 @pytest.mark.parametrize(
@@ -65,12 +65,12 @@ def test_late_answers_tell_of_a_slow_way_unless_the_api_itself_is_late(
 def test_where_no_api_server_is_asked_vaults_pods_tell_whether_all_is_late(
     cluster: Topology, busy: bool, parts: dict[str, State]
 ) -> None:
-    """So it is through Omni, which may be far: what every answer takes is no sign of a busy host."""
+    """Omni hides individual API servers and adds a constant delay that does not indicate load."""
     chain = asked(
         "chain", "solana", 60.0, lambda t: ("answered", {"waited_s": 0.43 if t > BEGINS_S else 0.15}, 0.3)
     )
-    well = {"initialized": True, "sealed": False, "standby": False}
-    pod = asked("vault", "master-1", 60.0, lambda t: ("answered", well, 0.4 if busy and t > 15 else 0.15))
+    healthy = {"initialized": True, "sealed": False, "standby": False}
+    pod = asked("vault", "master-1", 60.0, lambda t: ("answered", healthy, 0.4 if busy and t > 15 else 0.15))
     assert amiss(observed(written(chain, pod, end=60.0), cluster)) == parts
 
 
@@ -78,32 +78,32 @@ def test_where_no_api_server_is_asked_vaults_pods_tell_whether_all_is_late(
 def test_a_way_is_narrow_where_large_questions_are_lost_again_and_again(
     cluster: Topology, lost_s: float, parts: dict[str, State]
 ) -> None:
-    said = asked(
+    samples = asked(
         "width", "worker-1", 60.0, lambda t: ("answered", {"large": not 0 < t - 10.1 < lost_s}, 0.01)
     )
-    seen = observed(written(said, end=60.0), cluster)
-    assert amiss(seen) == parts
-    assert [one.kind for one in seen.events] == ["narrow", "wide"] * len(parts)
+    timeline = observed(written(samples, end=60.0), cluster)
+    assert amiss(timeline) == parts
+    assert [entry.kind for entry in timeline.events] == ["narrow", "wide"] * len(parts)
 
 
 @pytest.mark.parametrize(("gone", "parts"), [("nvme0n1", {"data disk of worker-1": State.DOWN}), ("sdb", {})])
 def test_only_a_disk_of_the_design_is_missed(cluster: Topology, gone: str, parts: dict[str, State]) -> None:
-    def listed(time: float) -> list[str]:
-        return [one for one in ("nvme0n1", "sda", "sdb") if one != gone or time < BEGINS_S]
+    def list_disks(time: float) -> list[str]:
+        return [entry for entry in ("nvme0n1", "sda", "sdb") if entry != gone or time < BEGINS_S]
 
-    said = asked("disks", "worker-1", 60.0, lambda t: ("answered", {"disks": listed(t)}, 0.01))
-    seen = observed(written(said, end=60.0), cluster)
-    assert amiss(seen) == parts
-    assert [one.text for one in seen.events] == ["a data disk of worker-1 is gone"] * len(parts)
+    samples = asked("disks", "worker-1", 60.0, lambda t: ("answered", {"disks": list_disks(t)}, 0.01))
+    timeline = observed(written(samples, end=60.0), cluster)
+    assert amiss(timeline) == parts
+    assert [entry.text for entry in timeline.events] == ["a data disk of worker-1 is gone"] * len(parts)
 
 
 @pytest.mark.parametrize(("until_s", "states"), [(1.0, [State.UP]), (9.0, [State.UNREACHABLE, State.UP])])
 def test_one_first_question_that_ran_out_of_time_is_no_silence(
     cluster: Topology, until_s: float, states: list[State]
 ) -> None:
-    well = ("answered", {"stage": "running", "ready": True}, 0.01)
-    said = asked("machine", "master-1", 60.0, lambda t: SILENT if t < until_s else well)
-    assert [one.state for one in observed(written(said, end=60.0), cluster).of("master-1")] == states
+    healthy = ("answered", {"stage": "running", "ready": True}, 0.01)
+    samples = asked("machine", "master-1", 60.0, lambda t: SILENT if t < until_s else healthy)
+    assert [entry.state for entry in observed(written(samples, end=60.0), cluster).of("master-1")] == states
 
 
 def test_a_node_that_the_api_lists_no_more_is_down(cluster: Topology) -> None:
@@ -117,20 +117,20 @@ def test_a_node_that_the_api_lists_no_more_is_down(cluster: Topology) -> None:
 def test_a_healthy_node_without_five_new_blocks_stands(
     cluster: Topology, block_s: float, states: list[State]
 ) -> None:
-    said = asked(
+    samples = asked(
         "chain",
         "solana",
         60.0,
         lambda t: ("answered", {"height": min(t, BEGINS_S), "block_s": block_s}, 0.01),
     )
-    assert [one.state for one in observed(written(said, end=60.0), cluster).of("solana")] == states
+    assert [entry.state for entry in observed(written(samples, end=60.0), cluster).of("solana")] == states
 
 
 def test_a_question_that_is_missed_does_not_make_an_old_block_new(cluster: Topology) -> None:
     old = "answered", {"height": 7, "block_s": 3.0}, 0.01
-    said = asked("chain", "tron", 60.0, lambda t: SILENT if t % 10 > 9 else old)
-    lane = observed(written(said, end=60.0), cluster).of("tron")
-    assert sum(one.length for one in lane if one.state is State.DEGRADED) > 25.0
+    samples = asked("chain", "tron", 60.0, lambda t: SILENT if t % 10 > 9 else old)
+    intervals = observed(written(samples, end=60.0), cluster).of("tron")
+    assert sum(entry.length for entry in intervals if entry.state is State.DEGRADED) > 25.0
 
 
 def test_first_answers_that_had_to_make_their_connections_tell_of_no_slow_way(cluster: Topology) -> None:

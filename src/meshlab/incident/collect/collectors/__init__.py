@@ -1,1 +1,1 @@
-"""Collectors of evidence: a file per system that holds some, listed in `table`."""
+"""Evidence collectors, one module per system. `interface` defines them and `table` registers them."""

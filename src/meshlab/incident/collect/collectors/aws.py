@@ -1,4 +1,4 @@
-"""What AWS holds: the instances, who changed what, Auto Scaling activities, and the consoles."""
+"""Collect EC2 instances, CloudTrail changes, Auto Scaling activities and console output."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def aws(sources: Sources) -> Iterable[Holder]:
-    """Gives AWS, where machines of the design are in it."""
+    """Yield AWS as a source if the topology has machines in an AWS region."""
     regions = {site.name for site in sources.topology.sites if site.place == "aws-region"}
     if sources.aws is not None and any(machine.site in regions for machine in sources.topology.machines):
         yield Holder("AWS", partial(_pieces, sources, sources.aws))
@@ -26,8 +26,9 @@ def _pieces(sources: Sources, make: Callable[[], AwsSession]) -> Iterator[Piece]
 
     session = make()
     topology = sources.topology
-    session.identity()  # is anybody there? Everybody may ask this
-    since, until = (datetime.fromtimestamp(one, UTC) for one in (sources.since, sources.until))
+    session.identity()  # a connectivity check that needs no permissions
+    since = datetime.fromtimestamp(sources.since, UTC)
+    until = datetime.fromtimestamp(sources.until, UTC)
     changes = partial(_lines, lambda: trail.changes(session, since, until))
     yield Piece("changes in the account", "aws/cloudtrail.json", changes)
     activities = partial(_lines, lambda: trail.activities(session, since))
@@ -36,18 +37,22 @@ def _pieces(sources: Sources, make: Callable[[], AwsSession]) -> Iterator[Piece]
     addresses = [machine.address for machine in topology.machines]
     reservations = trail.reservations(session, addresses, {"meshlab:cluster": topology.name})
     yield Piece("instances", "aws/instances.json", partial(_lines, lambda: reservations))
-    ids = sorted(one["InstanceId"] for reservation in reservations for one in reservation["Instances"])
+    ids = sorted(
+        instance["InstanceId"] for reservation in reservations for instance in reservation["Instances"]
+    )
     if ids:
         checks = partial(_lines, lambda: trail.statuses(session, ids))
         yield Piece("status checks of the instances", "aws/instance-status.json", checks)
 
-    def console(instance: str) -> Iterator[bytes]:
+    def fetch_console(instance: str) -> Iterator[bytes]:
         output = compute.console(session, instance)
         if output:
             yield line({"InstanceId": instance, "Output": output})
 
     for instance in ids:
-        yield Piece(f"the console of {instance}", f"aws/console-{instance}.json", partial(console, instance))
+        yield Piece(
+            f"the console of {instance}", f"aws/console-{instance}.json", partial(fetch_console, instance)
+        )
 
 
 def _lines(rows: Callable[[], Iterable[dict[str, object]]]) -> Iterator[bytes]:

@@ -1,4 +1,4 @@
-"""Questions that are waited for only so long: each on a thread of its own, which is left behind when time is over."""
+"""Run requests with a timeout, each in a daemon thread that is abandoned if the timeout expires."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ T = TypeVar("T")
 
 
 class Response(Generic[T]):
-    """What an answer has given so far.
+    """The parts of a response received so far.
 
-    `ended` says that nothing more will come, `error` what the answer broke off with. Of parts with a length only the
-    last are kept where together they are longer than `most`; `left_out` says that there were others.
+    `ended` is true once the stream has finished, and `error` holds the exception if it failed. When the parts
+    exceed `max_bytes`, the oldest are dropped and `truncated` is set.
     """
 
     def __init__(self, most: float = inf) -> None:
@@ -30,7 +30,7 @@ class Response(Generic[T]):
         self._enough = threading.Event()
 
     def hear(self, ask: Callable[[], Iterable[T]]) -> None:
-        """Takes the parts of an answer, until nobody waits for them any more."""
+        """Store the parts of a response until it ends or `stop` is called."""
         error = None
         try:
             for part in ask():
@@ -38,9 +38,7 @@ class Response(Generic[T]):
                     if self._enough.is_set():
                         return
                     self._take(part)
-        except (
-            Exception
-        ) as raised:  # a client may raise anything, and another's answer must not suffer from it
+        except Exception as raised:  # one client's failure must not affect other requests
             error = raised
         with self._lock:
             if not self._enough.is_set():
@@ -57,18 +55,18 @@ class Response(Generic[T]):
                 self.left_out = True
 
     def wait(self, seconds: float) -> None:
-        """Waits for the end of the answer, but not longer: what comes later is not taken."""
+        """Wait until the response ends or the timeout expires. Later parts are discarded."""
         self._enough.wait(max(0.0, seconds))
         self.stop()
 
     def stop(self) -> None:
-        """Lets go of whoever waits."""
+        """Stop receiving and wake the waiting caller."""
         with self._lock:
             self._enough.set()
 
 
 class BackgroundCall:
-    """Asks, each question by itself; `stop` ends all waiting, and whoever asks later gets nothing."""
+    """Run requests in separate threads. After `stop`, every request returns an empty response."""
 
     def __init__(self) -> None:
         self.stopped = False
@@ -76,22 +74,22 @@ class BackgroundCall:
         self._lock = threading.Lock()
 
     def ask(self, question: Callable[[], Iterable[T]], seconds: float, most: float = inf) -> Response[T]:
-        """Gives what has been answered when the answer ends, or the time is over; see `Response` for `most`."""
-        heard: Response[T] = Response(most)
+        """Return the data received before the timeout. See `StreamedResponse` for `max_bytes`."""
+        response: Response[T] = Response(most)
         with self._lock:
             if self.stopped:
-                return heard
-            self._waiting.add(heard)
-        with suppress(RuntimeError):  # no thread can be started: then nothing is heard
-            threading.Thread(target=heard.hear, args=(question,), name="evidence", daemon=True).start()
-            heard.wait(seconds)
+                return response
+            self._waiting.add(response)
+        with suppress(RuntimeError):  # if no thread can be started, the response stays empty
+            threading.Thread(target=response.hear, args=(question,), name="evidence", daemon=True).start()
+            response.wait(seconds)
         with self._lock:
-            self._waiting.discard(heard)
-        return heard
+            self._waiting.discard(response)
+        return response
 
     def stop(self) -> None:
-        """Ends all waiting."""
+        """Stop waiting for all pending requests."""
         with self._lock:
             self.stopped = True
-            for heard in self._waiting:
-                heard.stop()
+            for response in self._waiting:
+                response.stop()

@@ -1,4 +1,4 @@
-"""What etcd says of itself in numbers: how long its disks take, how often a leader was lost."""
+"""Collect etcd metrics, such as disk latency and leader changes."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ if TYPE_CHECKING:
 
 
 def etcd(sources: Sources) -> Iterable[Holder]:
-    """Gives the etcd of each master, where we have what it takes to be let in."""
+    """Yield the etcd member of each control-plane node, if credentials are available."""
     if sources.etcd is None:
         return
-    authority, dial = sources.etcd
+    get_ca, dial = sources.etcd
     for machine in sources.topology.control_plane:
         if machine.name not in sources.quiet:
-            fetch = partial(_metrics, authority, dial, machine.address)
-            piece = Piece(f"etcd's metrics on {machine.name}", f"metrics/etcd-{machine.name}.txt", fetch)
-            yield Holder(f"etcd on {machine.name}", partial(iter, (piece,)))
+            fetch = partial(_metrics, get_ca, dial, machine.address)
+            artifact = Piece(f"etcd's metrics on {machine.name}", f"metrics/etcd-{machine.name}.txt", fetch)
+            yield Holder(f"etcd on {machine.name}", partial(iter, (artifact,)))
 
 
 def _metrics(

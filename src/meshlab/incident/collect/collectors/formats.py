@@ -1,4 +1,4 @@
-"""How what clients give is written: as the vendors' own programs print it, or an object a line."""
+"""Serialize API responses as JSON Lines or in the output formats of vendor CLIs."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 def line(item: Mapping[str, Any]) -> bytes:
-    """Gives an object as a line of JSON: what is cut after it can still be read."""
+    """Encode an object as one line of JSON, so that a truncated file remains readable."""
     return json.dumps(item, default=_plain, ensure_ascii=False).encode("utf-8", "replace") + b"\n"
 
 
@@ -21,17 +21,20 @@ def _plain(value: Any) -> str:
 
 
 def table(heads: Sequence[str], rows: Iterable[Sequence[object]]) -> bytes:
-    """Gives a table in columns, as talosctl prints them; nothing where it has no rows."""
+    """Format a table as talosctl does. Return empty bytes if there are no rows."""
     cells = [heads, *([" ".join(str(cell).split()) for cell in row] for row in rows)]
     if len(cells) == 1:
         return b""
     widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
-    lines = ("   ".join(cell.ljust(w) for cell, w in zip(row, widths, strict=True)).rstrip() for row in cells)
+    lines = (
+        "   ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()
+        for row in cells
+    )
     return ("\n".join(lines) + "\n").encode()
 
 
 def document(resource: Resource, node: str = "") -> bytes:
-    """Gives a resource as ``talosctl get -o yaml`` prints it, with the line that parts it from the next."""
+    """Format a resource as ``talosctl get -o yaml`` does, followed by a document separator."""
     metadata = {
         "namespace": resource.namespace,
         "type": resource.type,
@@ -50,11 +53,11 @@ def document(resource: Resource, node: str = "") -> bytes:
             *(f"        {json.dumps(k)}: {json.dumps(v)}" for k, v in resource.labels.items()),
         ]
     spec = resource.yaml.rstrip("\n").split("\n")
-    lines += (
-        [f"spec: {spec[0]}"]
-        if len(spec) == 1 and ":" not in spec[0]
-        else ["spec:", *(f"    {one}" for one in spec)]
-    )
+    if len(spec) == 1 and ":" not in spec[0]:
+        lines.append(f"spec: {spec[0]}")
+    else:
+        lines.append("spec:")
+        lines += [f"    {spec_line}" for spec_line in spec]
     return ("\n".join([*lines, "---"]) + "\n").encode()
 
 

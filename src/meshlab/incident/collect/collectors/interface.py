@@ -1,4 +1,4 @@
-"""What a collector of evidence offers: who holds some, the pieces that they hold, and how to fetch each."""
+"""The collector interface: sources of evidence and the artifacts they provide."""
 
 from __future__ import annotations
 
@@ -19,21 +19,21 @@ if TYPE_CHECKING:
 
 
 class Nothing(Exception):
-    """Who was asked answered, and has none of what was asked for; the message says why."""
+    """The source responded but does not have the requested data."""
 
 
 @dataclass(frozen=True)
 class Piece:
-    """One piece of evidence.
+    """One file of evidence to fetch.
 
     Parameters
     ----------
-    what
-        What it is, as a person would say it: ``etcd's log on master-1``.
+    description
+        A label for messages, such as ``etcd's log on master-1``.
     file
-        The file that it goes to, so named that `sources.places` knows whose it is.
+        The output path. It follows a layout in `files.layouts`, so that its origin can be inferred.
     fetch
-        Gives its bytes in parts, as they come; what has come counts, whatever happens then.
+        Yields the content in chunks. Chunks received before a failure are kept.
     """
 
     what: str
@@ -43,9 +43,10 @@ class Piece:
 
 @dataclass(frozen=True)
 class Holder:
-    """Who holds evidence: ``master-1``, ``AWS``.
+    """A system that holds evidence, such as ``master-1`` or ``AWS``.
 
-    `pieces` asks them what there is: where they are silent, that is all. `leave` is called when all was asked.
+    `list_artifacts` asks it what is available. If it does not respond, nothing is fetched. `close` is called
+    after the last request.
     """
 
     name: str
@@ -55,28 +56,28 @@ class Holder:
 
 @dataclass(frozen=True)
 class Sources:
-    """Where evidence may be had; what is None, or empty, is not asked.
+    """The clients and settings available to collectors. Sources that are None or empty are skipped.
 
     Parameters
     ----------
     since, until
-        Unix time: what is older is of no interest, where whoever holds it can tell.
+        The period of interest in Unix time, for sources that can filter by time.
     quiet
-        Machines known to be silent.
+        Machines to skip because they are known to be unresponsive.
     talos
-        Makes a client of a machine, given its name.
+        Creates a Talos client for a machine name.
     door
-        The way to the Kubernetes API.
+        Returns the Kubernetes API client.
     etcd
-        The authority that vouches for etcd's clients, and the address to dial for a machine's.
+        Two functions: one returns the etcd CA, the other maps a cluster address to the address to dial.
     vault
-        Gives the way to ask a pod of Vault, by its name and a path, more than everybody may; None without a token.
+        Returns an authenticated read function that takes a pod name and a path, or None without a token.
     prometheus
-        Its URL, or a client with a selector and headers.
+        A URL, or a client with a selector and headers.
     given
-        Files that a person has beside: Vault's audit log, flow logs.
+        Additional local files from the user, such as Vault audit logs or VPC flow logs.
     journal
-        Our own journal.
+        The path of meshlab's provisioning journal.
     maintenance
         Like `talos`, without credentials.
     """
@@ -98,4 +99,4 @@ class Sources:
 
 
 Collector = Callable[[Sources], Iterable[Holder]]
-"""Says who may hold evidence; nobody is asked before `Holder.pieces` is called."""
+"""A function that lists sources. It sends no requests; `ArtifactSource.list_artifacts` sends the first."""

@@ -1,4 +1,4 @@
-"""What we hold ourselves: the journal of the runs that were made from here."""
+"""Collect the journal of local provisioning runs."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ _FIELDS = ("run", "step", "kind", "time", "text", "request_id")
 
 
 def journal(sources: Sources) -> Iterable[Holder]:
-    """Gives the journal, where there is one."""
+    """Yield the journal as a source, if it exists."""
     path = sources.journal
     if path is not None and path.exists():
-        piece = Piece("our journal", "journal.json", partial(_journal, path, sources.since))
-        yield Holder("meshlab", partial(iter, (piece,)))
+        artifact = Piece("our journal", "journal.json", partial(_journal, path, sources.since))
+        yield Holder("meshlab", partial(iter, (artifact,)))
 
 
 def _journal(path: Path, since: float) -> Iterator[bytes]:

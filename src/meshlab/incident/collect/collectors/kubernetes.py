@@ -1,4 +1,4 @@
-"""What the Kubernetes API holds: events, nodes, pods, leases, and each API server's own metrics."""
+"""Collect Kubernetes events, nodes, pods and leases, and the metrics of each API server."""
 
 from __future__ import annotations
 
@@ -24,22 +24,22 @@ PAGE = 500
 
 
 def kubernetes(sources: Sources) -> Iterable[Holder]:
-    """Gives the API, where there is a way to it."""
+    """Yield the Kubernetes API as a source, if a client is configured."""
     if sources.door is not None:
         yield Holder("Kubernetes", partial(_pieces, sources))
 
 
 def _pieces(sources: Sources) -> Iterator[Piece]:
     assert sources.door is not None
-    door = sources.door()
-    door.ask("GET", "/version")  # finds who answers: they are asked first from then on
+    api_client = sources.door()
+    api_client.ask("GET", "/version")  # finds a responsive endpoint, which later requests try first
     for name, path in LISTS.items():
-        yield Piece(f"{name} of Kubernetes", f"kubernetes-{name}.json", partial(_listed, door, path))
+        yield Piece(f"{name} of Kubernetes", f"kubernetes-{name}.json", partial(_listed, api_client, path))
     for machine in sources.topology.control_plane:
         yield Piece(
             f"metrics of the API server on {machine.name}",
             f"metrics/kube-apiserver-{machine.name}.txt",
-            partial(_metrics, door, machine.name),
+            partial(_metrics, api_client, machine.name),
         )
 
 
@@ -52,31 +52,31 @@ def _metrics(door: ApiProbeClient, machine: str) -> Iterator[bytes]:
 
 
 def items(door: ApiProbeClient, path: str, fields: str = "") -> Iterator[dict[str, Any]]:
-    """Gives the objects of a list, page after page, each with its kind, which the API tells of the list alone."""
+    """Yield the objects of a paginated list, adding the kind and API version that list items omit."""
     query = {"limit": str(PAGE)} | ({"fieldSelector": fields} if fields else {})
     while True:
         reply = door.read(f"{path}?{urlencode(query)}")
         body(reply)
         page = reply.data
-        of = {
+        type_meta = {
             "kind": str(page.get("kind", "")).removesuffix("List"),
             "apiVersion": page.get("apiVersion", ""),
         }
-        yield from (of | item for item in page.get("items") or ())
+        yield from (type_meta | item for item in page.get("items") or ())
         query["continue"] = str((page.get("metadata") or {}).get("continue") or "")
         if not query["continue"]:
             return
 
 
 def body(reply: Reply) -> bytes:
-    """Gives what was answered.
+    """Return the body of a successful response.
 
     Raises
     ------
-    Nothing
-        The API has no such thing.
-    Refused
-        It is no good answer.
+    ArtifactNotFoundError
+        The status is 404.
+    ProbeRefusedError
+        The status is neither 200 nor 404.
     """
     if reply.status == 404:
         raise Nothing(f"{reply.endpoint}: {reply.message}")

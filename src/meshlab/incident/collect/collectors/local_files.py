@@ -1,4 +1,4 @@
-"""What a person has beside and names: Vault's audit log, flow logs of a VPC. Such files lie where no client gets."""
+"""Collect user-supplied files that the API clients cannot fetch, such as Vault audit logs and VPC flow logs."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _PART = 1 << 20
 
 
 def given(sources: Sources) -> Iterable[Holder]:
-    """Gives the files that were named."""
+    """Yield one source for all user-supplied files."""
     if sources.given:
         yield Holder("this machine", partial(_pieces, sources.given))
 
@@ -30,13 +30,13 @@ def _pieces(files: tuple[Path, ...]) -> Iterator[Piece]:
 
 
 def _content(file: Path) -> Iterator[bytes]:
-    """Gives a file's text; what is in it must be seen to be masked, so one that gzip packed is unpacked."""
+    """Yield the content of a file, decompressing gzip so that secrets can be masked."""
     with file.open("rb") as raw:
-        packed = raw.read(2) == b"\x1f\x8b"
-    with gzip.open(file) if packed else file.open("rb") as text:
+        is_gzip = raw.read(2) == b"\x1f\x8b"
+    with gzip.open(file) if is_gzip else file.open("rb") as text:
         head = text.read(HEAD)
-        if why := no_evidence(head):
-            raise ValueError(f"{file} {why}")
+        if reason := no_evidence(head):
+            raise ValueError(f"{file} {reason}")
         yield head
         while part := text.read(_PART):
             yield part

@@ -1,4 +1,4 @@
-"""What Talos machines hold: the kernel's log, events, the logs of all services, resources, and etcd's own view."""
+"""Collect kernel logs, events, service logs, resources and etcd status from Talos machines."""
 
 from __future__ import annotations
 
@@ -21,15 +21,15 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 PATIENCE_S = 12.0
-"""Deadline of a call: a log may be long, and the way slow."""
+"""Long enough for a large log on a slow connection."""
 EVENTS_S = (2.0, 10.0)
-"""How long the stream of events is listened to, and how long where that was not enough."""
+"""How long to read the event stream on the first attempt and on the retry."""
 RESOURCES = (
     *("services", "machinestatuses", "members", "kubespanpeerstatuses", "kubespanendpoints"),
     *("nodeaddresses", "linkstatuses", "volumestatuses", "networkstatuses", "timestatuses"),
     *("adjtimestatuses", "diagnostics", "oomactions", "staticpodstatuses", "nodestatuses"),
 )
-"""Resources that tell how a machine stands; none holds a secret."""
+"""Resources that describe machine status. None contains secrets."""
 _MEMBERS = ("NODE", "ID", "HOSTNAME", "PEER URLS", "CLIENT URLS", "LEARNER")
 _STATUS = (
     *("NODE", "MEMBER", "DB SIZE", "IN USE", "LEADER", "RAFT INDEX", "RAFT TERM", "RAFT APPLIED INDEX"),
@@ -39,7 +39,7 @@ _STATUS = (
 
 
 def machines(sources: Sources) -> Iterable[Holder]:
-    """Gives every machine that is not known to be silent."""
+    """Yield a source for each machine that is not known to be unresponsive."""
     if sources.talos is not None:
         for machine in sources.topology.machines:
             if machine.name not in sources.quiet:
@@ -48,7 +48,7 @@ def machines(sources: Sources) -> Iterable[Holder]:
 
 
 class Clients:
-    """Clients of one machine, one for each question at a time. Who answered well is asked the next one too."""
+    """Clients for one machine, one per concurrent request. A client is reused only after a success."""
 
     def __init__(self, make: Callable[[str], TalosClient], machine: str) -> None:
         self._make = make
@@ -56,26 +56,26 @@ class Clients:
         self._idle: SimpleQueue[TalosClient] = SimpleQueue()
 
     def ask(self, use: Callable[[TalosClient], Iterable[T]]) -> Iterator[T]:
-        """Gives what a client gives, as it comes."""
+        """Run a request on a pooled client and yield its results as they arrive."""
         try:
             client = self._idle.get_nowait()
         except Empty:
             client = self._make(self._machine).patient(PATIENCE_S)
-        with ExitStack() as opened:
-            opened.callback(client.close)
+        with ExitStack() as cleanup:
+            cleanup.callback(client.close)
             yield from use(client)
-            opened.pop_all()
+            cleanup.pop_all()
         self._idle.put(client)
 
     def close(self) -> None:
-        """Ends the connections that are not in use."""
+        """Close the idle clients."""
         with suppress(Empty):
             while True:
                 self._idle.get_nowait().close()
 
 
 def folder_of(machine: Machine) -> str:
-    """Gives the folder for a machine's files: its name, where that looks like a machine's to whoever reads them."""
+    """Return the machine's name, or its address if `files.layouts` would not recognize the name."""
     return machine.name if any(letter.isdigit() for letter in machine.name) else machine.address
 
 
@@ -85,7 +85,7 @@ def _pieces(clients: Clients, machine: Machine, sources: Sources) -> Iterator[Pi
     name = machine.name
     folder = folder_of(machine)
 
-    def piece(what: str, file: str, use: Callable[[TalosClient], Iterable[bytes]]) -> Piece:
+    def build_artifact(what: str, file: str, use: Callable[[TalosClient], Iterable[bytes]]) -> Piece:
         return Piece(what, file, partial(clients.ask, use))
 
     try:
@@ -99,23 +99,27 @@ def _pieces(clients: Clients, machine: Machine, sources: Sources) -> Iterator[Pi
                     f"the stage of {name}", f"{folder}/resources/MachineStatuses.yaml", lambda: status
                 )
         raise
-    yield piece(f"the kernel log of {name}", f"{folder}/dmesg.log", lambda client: client.read_dmesg())
-    yield piece(f"events of {name}", f"machined-{name}.json", _events)
+    yield build_artifact(
+        f"the kernel log of {name}", f"{folder}/dmesg.log", lambda client: client.read_dmesg()
+    )
+    yield build_artifact(f"events of {name}", f"machined-{name}.json", _events)
     for log in logs:
         file = f"etcd-{name}.log" if log == "etcd" else f"{folder}/service-logs/{log}.log"
-        yield piece(f"{log}'s log on {name}", file, partial(_log, log=log))
-    yield piece(f"the clock of {name}", f"clocks/talos-{name}.txt", partial(_clock, name=name))
+        yield build_artifact(f"{log}'s log on {name}", file, partial(_log, log=log))
+    yield build_artifact(f"the clock of {name}", f"clocks/talos-{name}.txt", partial(_clock, name=name))
     if machine.role == "control-plane":
-        for what, ask in (("members", _members), ("status", _status), ("alarms", _alarms)):
-            yield piece(f"etcd's {what} by {name}", f"{what}/etcd-{name}.txt", partial(ask, name=name))
+        for description, fetch in (("members", _members), ("status", _status), ("alarms", _alarms)):
+            yield build_artifact(
+                f"etcd's {description} by {name}", f"{description}/etcd-{name}.txt", partial(fetch, name=name)
+            )
     for kind, namespace in clients.ask(_kinds):
         plural = kind.split(".")[0]
-        ask = partial(_resources, name=name, kind=kind, namespace=namespace)
-        yield piece(f"{plural} of {name}", f"{folder}/resources/{plural}.yaml", ask)
+        fetch = partial(_resources, name=name, kind=kind, namespace=namespace)
+        yield build_artifact(f"{plural} of {name}", f"{folder}/resources/{plural}.yaml", fetch)
 
 
 def _log_names(clients: Clients) -> list[str]:
-    """Asks twice: all that a machine has hangs on this answer, and one that is busy is slow to take a connection."""
+    """List the logs, retrying once: all artifacts depend on this call, and busy machines connect slowly."""
     from meshlab.live.talos.errors import TalosError
 
     try:
@@ -139,97 +143,100 @@ def _log(client: TalosClient, log: str) -> Iterator[bytes]:
 
 
 def _events(client: TalosClient) -> Iterator[bytes]:
-    """Gives the events that the machine still keeps. Its stream never ends: all has come when it has been quiet."""
+    """Yield the machine's buffered events. The stream never ends, so a pause is treated as its end."""
     from google.protobuf.json_format import MessageToDict
 
     from meshlab.live.talos.errors import TalosError
 
-    broken = None
-    for seconds in EVENTS_S:
-        found = []
-        begun = monotonic()
-        last = inf
+    failure = None
+    for timeout_s in EVENTS_S:
+        events = []
+        started_at = monotonic()
+        last_event_s = inf
         try:
-            for event in client.events(tail=-1, timeout_s=seconds):
-                found.append(event)
-                last = monotonic() - begun
+            for event in client.events(tail=-1, timeout_s=timeout_s):
+                events.append(event)
+                last_event_s = monotonic() - started_at
         except TalosError as error:
-            if error.code != "DEADLINE_EXCEEDED" or (not found and seconds == EVENTS_S[-1]):
-                broken = error
+            if error.code != "DEADLINE_EXCEEDED" or (not events and timeout_s == EVENTS_S[-1]):
+                failure = error
                 break
-        if last < seconds / 2:
+        if last_event_s < timeout_s / 2:
             break
-    for event in found:
+    for event in events:
         if event.payload is not None:  # the first is a greeting
             data = MessageToDict(event.payload, preserving_proto_field_name=True)
             yield line({"id": event.id, "actor_id": event.actor_id, "type": event.kind, "data": data})
-    if broken is not None:
-        raise broken
+    if failure is not None:
+        raise failure
 
 
 def _kinds(client: TalosClient) -> Iterator[tuple[str, str]]:
-    """Gives the types that this machine's version has, with their namespaces."""
+    """Yield the type and namespace of each of `RESOURCES` that this Talos version supports."""
     for definition in client.list("ResourceDefinitions.meta.cosi.dev", "meta"):
         if definition.id.partition(".")[0] in RESOURCES:
-            told = definition.data
-            yield str(told["type"]), str(told["defaultNamespace"])
+            spec = definition.data
+            yield str(spec["type"]), str(spec["defaultNamespace"])
 
 
 def _resources(client: TalosClient, name: str, kind: str, namespace: str) -> Iterator[bytes]:
-    return (document(one, name) for one in client.list(kind, namespace))
+    return (document(resource, name) for resource in client.list(kind, namespace))
 
 
 def _clock(client: TalosClient, name: str) -> Iterator[bytes]:
-    """Gives a machine's time beside that of its time server, as ``talosctl time`` does."""
-    told = client.clock()
-    row = (name, told.server, _instant(told.localtime), _instant(told.remotetime))
+    """Yield the machine's time and its NTP server's time, as ``talosctl time`` does."""
+    reply = client.clock()
+    row = (name, reply.server, _instant(reply.localtime), _instant(reply.remotetime))
     yield table(("NODE", "NTP-SERVER", "NODE-TIME", "NTP-SERVER-TIME"), [row])
 
 
 def _instant(stamp: Any) -> str:
-    """Gives a protobuf's timestamp as Go prints it."""
+    """Format a protobuf timestamp as Go prints it."""
     second = datetime.fromtimestamp(stamp.seconds, UTC)
     return f"{second:%Y-%m-%d %H:%M:%S}.{stamp.nanos:09d} +0000 UTC"
 
 
 def _members(client: TalosClient, name: str) -> Iterator[bytes]:
-    """Gives the members as this machine's own etcd knows them, which may be another list than that of the others."""
+    """Yield this machine's local etcd member list, which may differ from that of its peers."""
     rows = (
         (
             name,
-            f"{one.id:016x}",
-            one.hostname,
-            ",".join(one.peer_urls),
-            ",".join(one.client_urls),
-            str(one.is_learner).lower(),
+            f"{member.id:016x}",
+            member.hostname,
+            ",".join(member.peer_urls),
+            ",".join(member.client_urls),
+            str(member.is_learner).lower(),
         )
-        for one in client.etcd_member_list(query_local=True)
+        for member in client.etcd_member_list(query_local=True)
     )
     yield table(_MEMBERS, rows)
 
 
 def _status(client: TalosClient, name: str) -> Iterator[bytes]:
-    told = client.etcd_status()
-    size = told.db_size
-    used = told.db_size_in_use
+    status = client.etcd_status()
+    size = status.db_size
+    used = status.db_size_in_use
     row = (
         name,
-        f"{told.member_id:016x}",
+        f"{status.member_id:016x}",
         f"{size / 1e6:.1f} MB",
         f"{used / 1e6:.1f} MB ({used / size if size else 0:.2%})",
-        f"{told.leader:016x}",
-        told.raft_index,
-        told.raft_term,
-        told.raft_applied_index,
-        str(told.is_learner).lower(),
-        told.protocol_version,
-        told.storage_version,
-        ", ".join(told.errors),
+        f"{status.leader:016x}",
+        status.raft_index,
+        status.raft_term,
+        status.raft_applied_index,
+        str(status.is_learner).lower(),
+        status.protocol_version,
+        status.storage_version,
+        ", ".join(status.errors),
     )
     yield table(_STATUS, [row])
 
 
 def _alarms(client: TalosClient, name: str) -> Iterator[bytes]:
-    alarms = {1: "NOSPACE", 2: "CORRUPT"}
-    rows = ((name, f"{one.member_id:016x}", alarms.get(one.alarm, one.alarm)) for one in client.etcd_alarms())
+    alarm_names = {1: "NOSPACE", 2: "CORRUPT"}
+    rows = (
+        (name, f"{entry.member_id:016x}", alarm_names.get(entry.alarm, entry.alarm))
+        for entry in client.etcd_alarms()
+    )
     yield table(("NODE", "MEMBER", "ALARM"), rows)

@@ -1,4 +1,4 @@
-"""What Omni holds: how it sees clusters and machines, who did what through it, and the logs that machines sent it."""
+"""Collect cluster and machine status, the audit log and machine logs from Omni."""
 
 from __future__ import annotations
 
@@ -17,14 +17,13 @@ if TYPE_CHECKING:
 
 
 CLUSTER = "omni.sidero.dev/cluster"
-"""The label with the cluster that something belongs to."""
 # Masking cannot find the end of an unquoted YAML password inside a JSON string, so the whole patch is omitted.
 _PATCH_TEXT = re.compile(rb'"data":\s*"(?>[^"\\]|\\.)*+"')
 _CLUSTERS = "ClusterStatuses.omni.sidero.dev"
 
 
 def omni(sources: Sources) -> Iterable[Holder]:
-    """Gives Omni, where it manages the cluster."""
+    """Yield Omni as a source, if it manages the cluster."""
     if sources.omni is not None:
         yield Holder("Omni", partial(_pieces, sources.omni, sources.since, sources.topology.name))
 
@@ -55,13 +54,18 @@ def _resources(make: Callable[[], OmniClient], kind: ResourceType, cluster: str)
 
 
 def _of(cluster: str, found: Sequence[Resource]) -> Sequence[Resource]:
-    """Gives what belongs to a cluster or to none, for an account may have several; all where none has that name."""
-    owners = {one.id: one.labels.get(CLUSTER, one.id if one.type == _CLUSTERS else "") for one in found}
-    return [one for one in found if owners[one.id] in (cluster, "")] if cluster in owners.values() else found
+    """Drop resources of the account's other clusters. Keep everything if no resource belongs to `cluster`."""
+    owners = {}
+    for resource in found:
+        default_owner = resource.id if resource.type == _CLUSTERS else ""
+        owners[resource.id] = resource.labels.get(CLUSTER, default_owner)
+    if cluster not in owners.values():
+        return found
+    return [resource for resource in found if owners[resource.id] in (cluster, "")]
 
 
 def _audit(make: Callable[[], OmniClient], since: float) -> Iterator[bytes]:
-    """Gives the audit log by whole days. They are those of Omni's own zone, so the day before is asked for too."""
+    """Yield the audit log. Omni selects whole days in its own time zone, so start one day early."""
     with make() as client:
         for line in client.audit_log((datetime.fromtimestamp(since, UTC) - timedelta(days=1)).date()):
             yield _PATCH_TEXT.sub(b'"data":"<redacted>"', line) if b"password:" in line else line

@@ -1,6 +1,6 @@
-"""The logs of pods: those of Kubernetes itself, of Vault and of the chains, and of what ran in them before.
+"""Collect current and previous container logs of Kubernetes system pods, Vault and blockchain nodes.
 
-The machines have them, also while the API is away; the API gives those of machines that only it reaches.
+The Talos API is tried first because it works while the Kubernetes API is down. The Kubernetes API is the fallback.
 """
 
 from __future__ import annotations
@@ -26,21 +26,21 @@ NAMESPACES = ("kube-system", vault.NAMESPACE, chains.NAMESPACE)
 
 
 def pods(sources: Sources) -> Iterable[Holder]:
-    """Gives the pods of each machine that is not known to be silent."""
+    """Yield a source of pod logs for each machine that is not known to be unresponsive."""
     if sources.talos is None and sources.door is None:
         return
     for machine in sources.topology.machines:
         if machine.name not in sources.quiet:
             clients = Clients(sources.talos, machine.name) if sources.talos else None
-            leave = clients.close if clients else lambda: None
-            yield Holder(f"pods on {machine.name}", partial(_pieces, sources, machine, clients), leave)
+            close = clients.close if clients else lambda: None
+            yield Holder(f"pods on {machine.name}", partial(_pieces, sources, machine, clients), close)
 
 
 def _pieces(sources: Sources, machine: Machine, clients: Clients | None) -> Iterator[Piece]:
     if clients is not None:
         try:
             containers = list(clients.ask(lambda client: client.pod_containers()))
-        except Exception:  # whatever it is: there may be another way
+        except Exception:  # fall back to the Kubernetes API on any error
             if sources.door is None:
                 raise
         else:
@@ -53,21 +53,21 @@ def _pieces(sources: Sources, machine: Machine, clients: Clients | None) -> Iter
 def _piece(
     machine: Machine, pod: str, container: str, before: bool, fetch: Callable[[], Iterable[bytes]]
 ) -> Piece:
-    """Gives the log of a container of a pod (``namespace/name``), or of the one that ran there before."""
+    """Build the artifact for a current or previous container of a pod (``namespace/name``)."""
     namespace, _, name = pod.partition("/")
     folder = f"{folder_of(machine)}/namespaces/{namespace}/v1/pod/{name}/{container}"
-    what = f"the log of {name}, {container}" + ", previous container" * before
-    return Piece(what, f"{folder}/{'previous' if before else 'current'}.log", fetch)
+    description = f"the log of {name}, {container}" + ", previous container" * before
+    return Piece(description, f"{folder}/{'previous' if before else 'current'}.log", fetch)
 
 
 def _by_machine(clients: Clients, machine: Machine, containers: list[Any]) -> Iterator[Piece]:
-    found = set()
-    for one in containers:
-        which = one.pod_id, one.name, not one.pid
-        namespace = one.pod_id.partition("/")[0]
-        if namespace in NAMESPACES and not one.status.startswith("SANDBOX") and which not in found:
-            found.add(which)  # of those that ended the kubelet keeps one, but for a moment
-            yield _piece(machine, *which, partial(clients.ask, partial(_container_log, id=one.id)))
+    seen = set()
+    for container in containers:
+        key = container.pod_id, container.name, not container.pid
+        namespace = container.pod_id.partition("/")[0]
+        if namespace in NAMESPACES and not container.status.startswith("SANDBOX") and key not in seen:
+            seen.add(key)  # the kubelet may briefly keep more than one exited container
+            yield _piece(machine, *key, partial(clients.ask, partial(_container_log, id=container.id)))
 
 
 def _container_log(client: TalosClient, id: str) -> Iterator[bytes]:
@@ -75,12 +75,12 @@ def _container_log(client: TalosClient, id: str) -> Iterator[bytes]:
 
 
 def _by_api(door: ApiProbeClient, machine: Machine, since: float) -> Iterator[Piece]:
-    """Gives the logs that the API fetches from a machine's kubelet.
+    """Yield the logs that the API server can fetch from a machine's kubelet.
 
     Raises
     ------
-    Silent
-        The API has not heard of the kubelet either: each question would be waited for in vain.
+    NoResponseError
+        The kubelet has stopped reporting, so every log request would time out.
     """
     if _is_lost(door.ask("GET", f"/api/v1/nodes/{quote(machine.name)}").data):
         raise Silent("neither the Talos API nor the kubelet responds")
@@ -89,21 +89,21 @@ def _by_api(door: ApiProbeClient, machine: Machine, since: float) -> Iterator[Pi
             name = f"{namespace}/{pod['metadata']['name']}"
             status = pod.get("status") or {}
             for kind in ("initContainerStatuses", "containerStatuses"):
-                for one in status.get(kind) or ():
-                    ask = partial(_log, door, name, str(one["name"]))
-                    yield _piece(machine, name, str(one["name"]), False, partial(ask, since))
-                    if (one.get("lastState") or {}).get("terminated"):
-                        yield _piece(machine, name, str(one["name"]), True, ask)
+                for container in status.get(kind) or ():
+                    fetch = partial(_log, door, name, str(container["name"]))
+                    yield _piece(machine, name, str(container["name"]), False, partial(fetch, since))
+                    if (container.get("lastState") or {}).get("terminated"):
+                        yield _piece(machine, name, str(container["name"]), True, fetch)
 
 
 def _is_lost(node: Mapping[str, Any]) -> bool:
-    """Tells whether the API does not hear of a kubelet; one that says itself that it is not ready has logs."""
+    """Return whether the Ready condition is Unknown. A kubelet that reports NotReady still serves logs."""
     conditions = (node.get("status") or {}).get("conditions") or ()
-    return all(one["status"] == "Unknown" for one in conditions if one["type"] == "Ready")
+    return all(condition["status"] == "Unknown" for condition in conditions if condition["type"] == "Ready")
 
 
 def _log(door: ApiProbeClient, pod: str, container: str, since: float | None = None) -> Iterator[bytes]:
-    """Gives the log of a container since a moment; without one, of the container that ran there before."""
+    """Yield a container's log since a Unix time, or the previous container's log if `since` is None."""
     query = {"container": container, "timestamps": "true"}
     if since is None:
         query["previous"] = "true"

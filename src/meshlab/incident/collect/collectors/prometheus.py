@@ -1,4 +1,4 @@
-"""What a Prometheus kept: the numbers that tell of leaders, disks, clocks and memory."""
+"""Collect Prometheus series about Raft leaders, disks, clocks and memory."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from meshlab.prometheus.selector import selector_text
 from meshlab.prometheus.transport import PrometheusError
 
 POINTS = 2_000
-"""Of each series at most: Prometheus gives 11,000 (web/api/v1/api.go)."""
+"""Points per series. Prometheus allows up to 11,000 (web/api/v1/api.go)."""
 FINEST_S = 15.0
-"""The usual time between two samples."""
+"""The usual scrape interval."""
 TIMEOUT_S = 10.0
 _CLUSTERS = (
     f'count by (__name__, {BY_CLUSTER}) ({{__name__=~"etcd_server_has_leader|node_boot_time_seconds|'
@@ -32,9 +32,9 @@ _MEAN = "sum by ({0}) (rate({1}_sum{2}[2m])) / sum by ({0}) (rate({1}_count{2}[2
 
 
 def _way(ends: str, caller: str, called: str, *where: str) -> str:
-    """Gives what callers wait beyond the time in which they are answered: that long all was on its way."""
-    here, there = where or ("{}", "{}")
-    return f"{_MEAN.format(ends, caller, here)} - {_MEAN.format(ends, called, there)}"
+    """Build a query for network transit time: mean client latency minus mean server latency."""
+    client_selector, server_selector = where or ("{}", "{}")
+    return f"{_MEAN.format(ends, caller, client_selector)} - {_MEAN.format(ends, called, server_selector)}"
 
 
 _MADE = {
@@ -61,7 +61,7 @@ _MADE = {
         )
     ),
 }
-"""What is computed, and has no name by itself."""
+"""Computed series, keyed by the metric name assigned to the result."""
 QUERIES = {
     name: name + "{}"
     for name in (
@@ -92,7 +92,7 @@ QUERIES = {
 
 
 def prometheus(sources: Sources) -> Iterable[Holder]:
-    """Gives the Prometheus that was named."""
+    """Yield Prometheus as a source, if configured."""
     if sources.prometheus:
         yield Holder("Prometheus", partial(_pieces, sources))
 
@@ -101,8 +101,10 @@ def _pieces(sources: Sources) -> Iterator[Piece]:
     client = Prometheus.of(sources.prometheus)
     counts = _query(client, sources, _CLUSTERS, _CLUSTER_POINTS).series
     sampled = [
-        Sampled(one["metric"].get("__name__", ""), one["metric"], [time for time, _ in one["values"]])
-        for one in counts
+        Sampled(
+            series["metric"].get("__name__", ""), series["metric"], [time for time, _ in series["values"]]
+        )
+        for series in counts
     ]
     if mixed := mixed_clusters(sampled):
         raise mixed.error(client.address)

@@ -1,4 +1,4 @@
-"""The collectors of evidence."""
+"""The registry of evidence collectors."""
 
 from __future__ import annotations
 

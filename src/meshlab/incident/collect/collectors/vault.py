@@ -1,4 +1,4 @@
-"""What Vault's pods say of themselves: sealed or not, who leads, who is a member, and what autopilot thinks of them."""
+"""Collect health, seal status, Raft membership and autopilot state from Vault pods."""
 
 from __future__ import annotations
 
@@ -14,21 +14,23 @@ from meshlab.live.vault import VaultError
 from meshlab.provision.manifests import vault as manifests
 
 PATIENCE_S = 12.0
-"""One API server after the other may have to be given up before one passes a question on."""
+"""Allows for several API servers timing out before one proxies the request."""
 OPEN = {"health": "sys/health", "seal": "sys/seal-status"}
-"""What everybody may ask."""
+"""Endpoints that need no token."""
 CLOSED = {
     "raft": "sys/storage/raft/configuration",
     "autopilot": "sys/storage/raft/autopilot/state",
     "members": "sys/ha-status",
 }
-"""What takes a token, and a Vault that is not sealed."""
+"""Endpoints that need a token and an unsealed Vault."""
 _MEMBERS = ("Host Name", "API Address", "Cluster Address", "Active Node", "Version", "Last Echo")
 
 
 def vault(sources: Sources) -> Iterable[Holder]:
-    """Gives each pod of the design, where there is a way to pods."""
-    workload = next((one for one in sources.topology.workloads if one.role == "vault"), None)
+    """Yield a source for each Vault pod, if a Kubernetes client is configured."""
+    workload = next(
+        (candidate for candidate in sources.topology.workloads if candidate.role == "vault"), None
+    )
     if workload is not None and sources.door is not None:
         for pod in manifests.pods(workload.replicas):
             yield Holder(pod, partial(_pieces, sources, pod))
@@ -36,24 +38,26 @@ def vault(sources: Sources) -> Iterable[Holder]:
 
 def _pieces(sources: Sources, pod: str) -> Iterator[Piece]:
     assert sources.door is not None
-    line = PodLine(sources.door(), manifests.NAMESPACE, pod, manifests.PORT, "https", patience_s=PATIENCE_S)
-    for what, path in OPEN.items():
-        yield Piece(f"{what} of {pod}", f"{what}/{pod}.txt", partial(_said, pod, partial(_open, line, path)))
-    # The API server's proxy would read the token: these go in Vault's own TLS.
-    if (as_root := sources.vault()) is not None:
-        for what, path in CLOSED.items():
-            ask = partial(_closed, as_root, pod, path)
-            yield Piece(f"{what} of {pod}", f"{what}/{pod}.txt", partial(_said, pod, ask))
+    proxy = PodLine(sources.door(), manifests.NAMESPACE, pod, manifests.PORT, "https", patience_s=PATIENCE_S)
+    for label, path in OPEN.items():
+        yield Piece(
+            f"{label} of {pod}", f"{label}/{pod}.txt", partial(_said, pod, partial(_open, proxy, path))
+        )
+    # The API server's proxy could read the token, so these requests use end-to-end TLS to Vault.
+    if (read_as_root := sources.vault()) is not None:
+        for label, path in CLOSED.items():
+            fetch = partial(_closed, read_as_root, pod, path)
+            yield Piece(f"{label} of {pod}", f"{label}/{pod}.txt", partial(_said, pod, fetch))
 
 
 def _open(pod_line: PodLine, path: str) -> dict[str, Any]:
     reply = pod_line.ask("GET", f"/v1/{path}")
-    answer = reply.data
-    if not answer or "errors" in answer:
+    payload = reply.data
+    if not payload or "errors" in payload:
         raise Refused(
-            f"HTTP {reply.status}: {'; '.join(map(str, answer.get('errors') or ('no response from Vault',)))}"
+            f"HTTP {reply.status}: {'; '.join(map(str, payload.get('errors') or ('no response from Vault',)))}"
         )
-    return dict(answer)
+    return dict(payload)
 
 
 def _closed(as_root: Callable[[str, str], dict[str, Any]], pod: str, path: str) -> dict[str, Any]:
@@ -66,22 +70,22 @@ def _closed(as_root: Callable[[str, str], dict[str, Any]], pod: str, path: str) 
 
 
 def _said(pod: str, ask: Callable[[], dict[str, Any]]) -> Iterator[bytes]:
-    answer = ask()
-    nodes = (answer.get("data") or answer).get("nodes")
-    yield _nodes(nodes) if isinstance(nodes, list) else line({"pod": pod, **answer})
+    payload = ask()
+    nodes = (payload.get("data") or payload).get("nodes")
+    yield _nodes(nodes) if isinstance(nodes, list) else line({"pod": pod, **payload})
 
 
 def _nodes(nodes: list[dict[str, Any]]) -> bytes:
-    """Gives the servers as ``vault operator members`` lists them."""
+    """Format servers as ``vault operator members`` does."""
     rows = (
         (
-            one.get("hostname", ""),
-            one.get("api_address", ""),
-            one.get("cluster_address", ""),
-            str(one.get("active_node", "")).lower(),
-            one.get("version") or "n/a",
-            one.get("last_echo") or "n/a",
+            node.get("hostname", ""),
+            node.get("api_address", ""),
+            node.get("cluster_address", ""),
+            str(node.get("active_node", "")).lower(),
+            node.get("version") or "n/a",
+            node.get("last_echo") or "n/a",
         )
-        for one in nodes
+        for node in nodes
     )
     return table(_MEMBERS, rows)

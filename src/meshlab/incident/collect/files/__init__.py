@@ -1,6 +1,6 @@
-"""What a person names on the command line as a stream of texts, each copied into the incident's folder.
+"""Copy files, folders and archives into an incident folder as masked UTF-8 text.
 
-`opened` gives the sources one by one, and beside them, in `not_read`, what could not be read, each with the reason.
+Start with `open_evidence`. Its result yields each copy and lists unreadable inputs, with reasons, in `not_read`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What a stream is, by its first bytes: text in some encoding, something packed, or what is no evidence to read."""
+"""Detect file types and text encodings from the first bytes, and normalize text to UTF-8."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from meshlab.model.parsing.archives.members import BY_HAND
 from meshlab.model.parsing.streams import Stream
 
 HEAD = 4096
-"""Bytes that are looked at."""
+"""The length of the prefix used for detection."""
 OURS = re.compile(rb'\s*\{\s*"format":\s*"meshlab-(?!samples-|snapshot-)')
-"""How a file begins that meshlab wrote about an incident; an observer's samples and a snapshot are evidence."""
+"""Matches the start of meshlab's own incident files. Samples and snapshots are excluded because they are evidence."""
 
 _ENCRYPTED = (
     "is encrypted with age, as talosctl and omnictl support do by default: decrypt it (age --decrypt -i KEY), "
@@ -49,28 +49,28 @@ _MARKS = (
 )
 _CONTROL = re.compile(rb"[\0-\x06\x0e-\x1a\x1c-\x1f]")
 _ZEROS = re.compile(rb"\0{16,}")
-"""A machine that lost its power leaves them in its logs."""
+"""A power loss can leave runs of zero bytes in text logs."""
 _MOST_ZEROS = 4 << 30
 _EXPORTED = re.compile(rb"__CURSOR=|__REALTIME_TIMESTAMP=")
 """`journalctl -o export` writes text with the lengths of some fields in binary."""
 
 
 def no_evidence(head: bytes) -> str:
-    """Gives why a file that begins so is not read; nothing where it is text."""
-    for at, magic, why in _FOREIGN:
-        if head.startswith(magic, at):
-            return why
+    """Return why a file with this prefix cannot be used as evidence, or an empty string if it can."""
+    for offset, magic, reason in _FOREIGN:
+        if head.startswith(magic, offset):
+            return reason
     if OURS.match(head):
         return "is meshlab incident metadata"
     if encoding(head):
         return ""
     text = _ZEROS.sub(b"", head)
-    few = len(text) // 4 if _EXPORTED.match(head) else len(text) // 32 + 4
-    return "is a binary file" if not text or len(_CONTROL.findall(text)) > few else ""
+    max_control_bytes = len(text) // 4 if _EXPORTED.match(head) else len(text) // 32 + 4
+    return "is a binary file" if not text or len(_CONTROL.findall(text)) > max_control_bytes else ""
 
 
 def past_zeros(stream: Stream) -> None:
-    """Leaves zeros at the beginning behind: a log has them that was emptied while its writer went on where it was."""
+    """Skip the zero bytes that appear when a log is truncated while its writer keeps the old offset."""
     while stream.came < _MOST_ZEROS and (head := stream.peek(HEAD)) and not head.strip(b"\0"):
         stream.take(len(head))
     zeros = _ZEROS.match(stream.peek(HEAD))
@@ -79,34 +79,35 @@ def past_zeros(stream: Stream) -> None:
 
 
 def encoding(head: bytes) -> str:
-    """Gives the encoding of two or four bytes a letter that a file is written in; nothing for all others.
+    """Return the UTF-16 or UTF-32 codec name for a file, or an empty string for other encodings.
 
-    PowerShell's ``>`` writes UTF-16 with a mark at the beginning; without one, it shows by every other byte being zero.
+    PowerShell's ``>`` writes UTF-16 with a byte order mark. Without one, UTF-16 is detected by alternating zero
+    bytes.
     """
-    for mark, name in _MARKS:
-        if head.startswith(mark):
+    for bom, name in _MARKS:
+        if head.startswith(bom):
             return name
     pairs = len(head) // 2
     if pairs >= 8:
-        for first, name in ((1, "utf-16-le"), (0, "utf-16-be")):
-            letters = head[1 - first : 2 * pairs : 2]
-            if head[first : 2 * pairs : 2].count(0) > 0.9 * pairs and letters.count(0) == 0:
+        for high_byte_offset, name in ((1, "utf-16-le"), (0, "utf-16-be")):
+            low_bytes = head[1 - high_byte_offset : 2 * pairs : 2]
+            if head[high_byte_offset : 2 * pairs : 2].count(0) > 0.9 * pairs and low_bytes.count(0) == 0:
                 return name
     return ""
 
 
 def as_utf8(parts: Iterable[bytes], head: bytes) -> Iterator[bytes]:
-    """Gives a text that begins so as UTF-8; a byte that is none is taken as Latin-1, as Windows has it.
+    """Convert a stream that starts with `head` to UTF-8, decoding invalid bytes as Windows-1252.
 
-    Text that is UTF-8 already, with or without a mark at its beginning, stays as it is to the byte.
+    Valid UTF-8 passes through unchanged, including any byte order mark.
     """
     if _EXPORTED.match(head):
         yield from parts
         return
-    encoded = encoding(head)
-    decoder = codecs.getincrementaldecoder(encoded or "utf-8")("replace" if encoded else _LATIN)
+    wide_encoding = encoding(head)
+    decoder = codecs.getincrementaldecoder(wide_encoding or "utf-8")("replace" if wide_encoding else _LATIN)
     for part in parts:
-        if not encoded and part.isascii() and not decoder.getstate()[0]:
+        if not wide_encoding and part.isascii() and not decoder.getstate()[0]:
             yield part
         else:
             yield decoder.decode(part).encode("utf-8", "replace")

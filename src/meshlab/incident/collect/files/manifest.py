@@ -1,4 +1,4 @@
-"""The manifest of a collection is no evidence, but says which is missing: who was silent, refused, or was cut short."""
+"""Read a collection manifest to report which evidence is missing or incomplete."""
 
 from __future__ import annotations
 
@@ -15,29 +15,29 @@ from meshlab.model.formats import check_document
 FORMAT = "meshlab-collection-1"
 BEGINS = re.compile(rb'\s*\{\s*"format":\s*"meshlab-collection-\d+"')
 LARGEST = 16 << 20
-"""Bytes: a piece takes 200, and a machine has some fifty."""
+"""An entry takes about 200 bytes, and a machine has about fifty entries."""
 _LACKING = {"silent": "did not respond", "refused": "refused", "cut short": "was cut short"}
 
 
 def lacking(name: str, parts: Iterable[bytes]) -> list[NotRead]:
-    """Gives what a collection could not have, once for each who was asked and each reason."""
+    """Return the failures in a manifest, grouped by source and reason."""
     text = bytearray()
     for part in parts:
         text += part
         if len(text) > LARGEST:
             return [NotRead(name, "is too large for the manifest of a collection")]
-    asked: dict[tuple[str, str, str], list[str]] = defaultdict(list)
+    failures: dict[tuple[str, str, str], list[str]] = defaultdict(list)
     try:
         manifest = orjson.loads(text)
         check_document("collection", manifest, name)
-        for piece in manifest["pieces"]:
-            if how := _LACKING.get(piece["outcome"]):
-                asked[str(piece["holder"]), how, str(piece["why"])].append(str(piece["what"]))
+        for artifact in manifest["pieces"]:
+            if failure := _LACKING.get(artifact["outcome"]):
+                failures[str(artifact["holder"]), failure, str(artifact["why"])].append(str(artifact["what"]))
     except (ValueError, KeyError, TypeError):
         return [NotRead(name, "is damaged, so gaps in the collection cannot be listed")]
     return [
-        NotRead(holder, shown(f"{how} when asked for {what[0]}{_more(what)}: {why}"))
-        for (holder, how, why), what in asked.items()
+        NotRead(source, shown(f"{failure} when asked for {descriptions[0]}{_more(descriptions)}: {reason}"))
+        for (source, failure, reason), descriptions in failures.items()
     ]
 
 

@@ -1,4 +1,4 @@
-"""Names of evidence: of an archive's or a folder's own, made safe to write anywhere, each of them once."""
+"""Turn untrusted file and archive member names into safe, unique relative paths."""
 
 from __future__ import annotations
 
@@ -9,33 +9,33 @@ from collections.abc import Iterable, Iterator
 from itertools import chain, count
 
 _STRANGE = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff\u2028\u2029\u202a-\u202e\u2066-\u2069]")
-"""Letters that steer a terminal, turn a line round, or are none."""
+"""Control characters, surrogates, line separators and bidirectional overrides."""
 _LONGEST_PART = 180
 _LONGEST = 1_000
 
 
 def shown(name: str) -> str:
-    """Gives a name as it may be printed."""
+    """Replace characters that are unsafe to print with underscores."""
     return _STRANGE.sub("_", name)
 
 
 def safe(name: str) -> str:
-    """Gives a name that stays below the folder that it is written to.
+    """Return a relative path that cannot escape the output folder.
 
-    As tar does, it leaves out a ``/`` at the beginning and all up to the last ``..``.
+    Like tar, drop a leading ``/`` and everything up to the last ``..``.
     """
     parts = [part for part in name.split("/") if part not in ("", ".")]
     while ".." in parts:
         parts = parts[parts.index("..") + 1 :]
     parts = [_short(shown(part), _LONGEST_PART) for part in parts]
-    whole = "/".join(parts) or "unnamed"
-    if len(whole.encode()) > _LONGEST:
-        whole = f"{'/'.join(parts[:2])[:400]}/{_short(parts[-1], 100)}~{_mark(whole)}"
-    return whole
+    path = "/".join(parts) or "unnamed"
+    if len(path.encode()) > _LONGEST:
+        path = f"{'/'.join(parts[:2])[:400]}/{_short(parts[-1], 100)}~{_mark(path)}"
+    return path
 
 
 class Names:
-    """Gives each name once, also where a disk takes capitals and small letters as one."""
+    """Allocate names that are unique even on case-insensitive file systems."""
 
     def __init__(self) -> None:
         self._files: set[str] = set()
@@ -43,23 +43,24 @@ class Names:
         self._numbers: dict[str, Iterator[int]] = {}
 
     def first_free(self, wanted: Iterable[str], *, folder: bool = False) -> str:
-        """Gives the first of these names that is not taken; ``name~2`` where all are.
+        """Reserve the first free candidate, or a numbered name such as ``name~2`` if all are taken.
 
-        Within a `folder` of such a name there may be more.
+        With `folder`, further names can be allocated below the result.
         """
         names = [safe(name) for name in wanted]
         numbers = self._numbers.setdefault(names[0], count(2))
-        name = next(filter(self._free, chain(names, (f"{names[0]}~{number}" for number in numbers))))
+        numbered_names = (f"{names[0]}~{number}" for number in numbers)
+        name = next(filter(self._free, chain(names, numbered_names)))
         folded = _folded(name)
         (self._folders if folder else self._files).add(folded)
-        self._folders.update(folded[:at] for at, letter in enumerate(folded) if letter == "/")
+        self._folders.update(folded[:index] for index, char in enumerate(folded) if char == "/")
         return name
 
     def _free(self, name: str) -> bool:
         folded = _folded(name)
-        above = (folded[:at] for at, letter in enumerate(folded) if letter == "/")
+        parents = (folded[:index] for index, char in enumerate(folded) if char == "/")
         taken = folded in self._files or folded in self._folders
-        return not taken and not any(folder in self._files for folder in above)
+        return not taken and not any(folder in self._files for folder in parents)
 
 
 def _folded(name: str) -> str:

@@ -1,4 +1,4 @@
-"""What a person names becomes texts, one after the other: each is copied, its secrets masked, and described."""
+"""Unpack input paths and copy each text file into the incident folder, with secrets masked."""
 
 from __future__ import annotations
 
@@ -22,43 +22,44 @@ from meshlab.model.parsing import Limits, file_parts
 from meshlab.model.parsing.streams import Damaged, Stream
 
 EVIDENCE = Limits(size=20 * 2.0**30, depth=2, values=100_000, time=600)
-"""Of all evidence together: bytes of text, archives within each other, files, seconds of waiting for a pipe."""
+"""Limits on total text bytes, archive nesting, file count and seconds spent waiting for a pipe."""
 
 
 def opened(paths: Iterable[str | Path], folder: Path, limits: Limits = EVIDENCE) -> Opened:
-    """Opens what a person names, and copies each text in it to a folder.
+    """Return an iterable that copies each text file in `paths` to a folder.
 
     Parameters
     ----------
     paths
-        Files, folders, archives (zip, tar) and packed files (gzip, bzip2, xz, zstd, lz4); ``-`` is standard input.
+        Files, folders, archives (zip, tar) and compressed files (gzip, bzip2, xz, zstd, lz4).
+        ``-`` is standard input.
     folder
-        The incident's folder. It is new, empty, or meshlab's own; what an earlier run copied is replaced.
+        The incident folder: new, empty or created by meshlab. Copies from an earlier run are replaced.
     limits
-        ``meshlab --limits`` raises them, and never lowers them.
+        ``meshlab --limits`` can raise these but never lowers them.
 
     Raises
     ------
     InputError
-        The folder is not ours, something that is named lies in it, or the disk has no room for what is named.
+        The folder contains unrelated files or an input path, or the disk has too little space.
     """
     return Opened([Path(path) for path in paths], folder, limits)
 
 
 class Opened:
-    """The sources, which come once and one at a time; a copy is complete when its source comes.
+    """A single-use iterable that yields each evidence file once its copy is complete.
 
-    `not_read` has what could not be read, or not all of it: it grows on the way and is whole after the last source.
-    So does `kept`, which has the sources.
+    `copied` lists the files yielded so far, and `not_read` lists skipped or incomplete inputs. Both are final
+    when iteration ends.
     """
 
     def __init__(self, paths: list[Path], folder: Path, limits: Limits) -> None:
-        asked = limits.raised()
+        requested = limits.raised()
         self._limits = replace(
             limits,
-            size=max(limits.size, asked.size),
-            values=max(limits.values, asked.values),
-            time=max(limits.time, asked.time),
+            size=max(limits.size, requested.size),
+            values=max(limits.values, requested.values),
+            time=max(limits.time, requested.time),
         )
         self._paths = paths
         self._store = Store(folder, self._limits)
@@ -74,11 +75,11 @@ class Opened:
         return self._sources
 
     def _size(self) -> int:
-        """Gives how large the files are that were named, before anything is unpacked."""
-        found = (
+        """Return the total size of the input files in bytes, before unpacking."""
+        readable_paths = (
             file.path for path in self._paths for file in named(path, self._store.folder) if not file.why
         )
-        return sum(_size(path) or 0 for path in found)
+        return sum(_size(path) or 0 for path in readable_paths)
 
     def _all(self) -> Iterator[Source]:
         for path in self._paths:
@@ -89,26 +90,26 @@ class Opened:
         self._store.finish(self.kept, self.not_read)
 
     def _of(self, path: Path) -> Iterator[Source]:
-        most = self._limits.values
+        max_files = self._limits.values
         for file in named(path, self._store.folder):
             try:
-                for found in self._files(file):
-                    if self._count == most:
-                        raising = f"--limits values={10 * most}"
-                        self._leave(str(path), f"exceeds the limit of {most:,} files: {raising}")
+                for entry in self._files(file):
+                    if self._count == max_files:
+                        hint = f"--limits values={10 * max_files}"
+                        self._leave(str(path), f"exceeds the limit of {max_files:,} files: {hint}")
                         return
                     self._count += 1
-                    if isinstance(found, NotRead):
-                        self._leave(*found)
-                    elif NOT_EVIDENCE.search(found.names[0]):
-                        self._skipped.append(found.names[0])
-                    elif (source := self._source(found)) is not None:
+                    if isinstance(entry, NotRead):
+                        self._leave(*entry)
+                    elif NOT_EVIDENCE.search(entry.names[0]):
+                        self._skipped.append(entry.names[0])
+                    elif (source := self._source(entry)) is not None:
                         yield source
-            except LimitExceeded as over:
-                self._leave(file.names[0], str(over))
+            except LimitExceeded as error:
+                self._leave(file.names[0], str(error))
 
     def _files(self, file: InputFile) -> Iterator[File | NotRead]:
-        """Gives the files within one that was named, or within a folder that was."""
+        """Yield the members of an archive, or the file itself if it is not one."""
         if file.why:
             yield NotRead(file.names[0], file.why)
             return
@@ -117,43 +118,43 @@ class Opened:
             yield NotRead(file.names[0], stream.damage)
             return
         size = _size(file.path)
-        unfolding = Unpacker(self._store, self._limits.depth, lambda: size or stream.came)
-        yield from unfolding.files(File(file.names, stream, size or 0), None if size is None else file.path)
+        unpacker = Unpacker(self._store, self._limits.depth, lambda: size or stream.came)
+        yield from unpacker.files(File(file.names, stream, size or 0), None if size is None else file.path)
 
     def _source(self, file: File) -> Source | None:
-        """Copies a file where it is a text that was not there before; says why not where it is none."""
+        """Copy a text file. Record a reason and return None for unusable files and duplicates."""
         stream = file.stream
         head = stream.peek(HEAD)
         if BEGINS.match(head):
-            for one in lacking(file.names[0], masked(stream.parts(), Counter())):
-                self._leave(*one)
+            for missing in lacking(file.names[0], masked(stream.parts(), Counter())):
+                self._leave(*missing)
             return None
         if head:
-            why = no_evidence(head) or self._store.no_room(file.size)
+            reason = no_evidence(head) or self._store.no_room(file.size)
         elif stream.damage:
-            why = f"is incomplete: {stream.damage}"
+            reason = f"is incomplete: {stream.damage}"
         else:
-            why = "contains only zero bytes" if stream.came else "is empty"
-        if why:
-            self._leave(file.names[0], why)
+            reason = "contains only zero bytes" if stream.came else "is empty"
+        if reason:
+            self._leave(file.names[0], reason)
             return None
-        found: Counter[str] = Counter()
+        secret_counts: Counter[str] = Counter()
         name = self._store.names.first_free(file.names)
         try:
             text = with_line_feeds(as_utf8(stream.parts(), head))
-            path, digest, size = self._store.keep(name, masked(text, found))
+            path, digest, size = self._store.keep(name, masked(text, secret_counts))
         except OSError as error:
             self._leave(name, f"cannot be copied: {(error.strerror or str(error)).lower()}")
             return None
-        said, sure = about(safe(file.names[0]))
-        source = Source(name, path, digest, size, said, dict(found))
-        for other, other_sure in self._alike.setdefault(digest, []):
-            # Two machines may well say the same of themselves; that a person has one file twice is more likely.
-            if other.about == said or not (sure and other_sure):
+        origin, tool_generated = about(safe(file.names[0]))
+        source = Source(name, path, digest, size, origin, dict(secret_counts))
+        for other, other_tool_generated in self._alike.setdefault(digest, []):
+            # Two machines can produce identical output, but assume a duplicate unless a tool wrote both paths.
+            if other.about == origin or not (tool_generated and other_tool_generated):
                 self._store.drop(source)
                 self._leave(name, f"is identical to {other.name}")
                 return None
-        self._alike[digest].append((source, sure))
+        self._alike[digest].append((source, tool_generated))
         self.kept.append(source)
         if stream.damage:
             self._leave(name, f"is incomplete: {stream.damage}; the intact part was read")
@@ -164,12 +165,12 @@ class Opened:
 
 
 def _size(path: Path) -> int | None:
-    """Gives the size of a file; nothing for a pipe, and for what cannot be seen."""
+    """Return the size of a regular file, or None for a pipe or an inaccessible path."""
     try:
-        found = path.stat()
+        status = path.stat()
     except OSError:
         return None
-    return found.st_size if stat.S_ISREG(found.st_mode) else None
+    return status.st_size if stat.S_ISREG(status.st_mode) else None
 
 
 def _parts(path: Path, limits: Limits) -> Iterator[bytes]:

@@ -1,7 +1,7 @@
-"""What the place of a file says: whose log it is and which command made it, by how programs lay out their bundles.
+"""Infer a file's origin (machine, pod, program and command) from its path in a support bundle.
 
-One more layout is a row of `PLACES` and a line in its test. A row is tried from the first folder on and from each
-further one, so a bundle may lie anywhere; the first row that fits counts.
+To support another layout, add an entry to `LAYOUTS` and a test case. Patterns match at any folder depth, and
+the first match wins.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from typing import NamedTuple
 
 
 class Place(NamedTuple):
-    """Files at one place of a bundle.
+    """A path pattern for one kind of file in a bundle.
 
-    `path` names what it says: ``machine``, ``namespace``, ``pod``, ``container``, ``program``; other groups are for
-    `command` alone, which is how a person would get the same.
+    `source` cites the code that writes the layout. Named groups of `path` that are in `ORIGIN_KEYS` identify
+    the origin. Any group can be used in `command`, a template for the command that produces the same output.
     """
 
     source: str
@@ -43,7 +43,7 @@ _ADDRESS = r"(?P<machine>\d{1,3}(?:\.\d{1,3}){3}|[\da-f]*:[\da-f:]*:[\da-f]+)"
 _SERVICE = r"(?P<program>apid|containerd|cri|dashboard|etcd|kubelet|machined|trustd|udevd|syslogd|ext-[^/]+)"
 _POD = r"(?P<namespace>[a-z\d][a-z\d-]*)/(?P<pod>[a-z\d][a-z\d.-]*)"
 _MADE_UP = "[bcdfghjklmnpqrstvwxz2456789]"
-"""The letters that Kubernetes makes names with (apimachinery pkg/util/rand)."""
+"""The alphabet of generated Kubernetes names (apimachinery pkg/util/rand)."""
 _PROGRAMS = (
     "etcd|kube-apiserver|kube-controller-manager|kube-scheduler|kube-proxy|kubelet|containerd|crio?|"
     "cloud-controller-manager|vault|openbao|omni|journal|journalctl|journald|syslog|messages|kern|dmesg|talos|machined|"
@@ -52,7 +52,7 @@ _PROGRAMS = (
 _SETS = "vault|openbao|solana|agave|ethereum|geth|erigon|reth|lighthouse|prysm|tron|java-tron"
 _NO_HOST = r"v\d|member|endpoint|status|health|alarm|snapshot|log"
 _HOST = rf"\d{{1,3}}(?:\.\d{{1,3}}){{3}}|(?!{_NO_HOST})(?=[a-z\d.-]*\d)[a-z][a-z\d]*(?:[.-][a-z\d]+)*?"
-"""An address, or a name with a digit in it: ``members`` is none."""
+"""An IP address, or a name that contains a digit. This excludes words such as ``members``."""
 _WHICH = r"json|text|full|tail|old|new|before|after|current|previous|prev|\(\d+\)|\d{4}-?\d\d-?\d\d.*"
 _AND_SO_ON = rf"(?:[-_. ](?:{_WHICH}))*"
 _ENDING = r"(?:\.(?:log|txt|json|jsonl|yaml|yml|out|md|export))?(?:\.\d+)?"
@@ -144,23 +144,25 @@ PLACES = (
     ),
 )
 BY_PROGRAMS = frozenset({TALOS, OMNI, DUMP, INSPECT, GATHER, CRUST, KUBELET})
-"""Layouts that a program wrote: a person mixes up names, they do not."""
+"""Layouts written by tools. Their paths are more reliable than names chosen by users."""
 SAYS = ("machine", "namespace", "pod", "container", "program")
 
 LONGEST = 1024
-"""Letters of a name; an archive may have longer ones, and no program writes them."""
+"""Archives can contain longer names, but no supported tool writes them."""
 _compiled = cache(lambda path: re.compile(rf"(?:^|/){path}(?:~\d+)?$"))
 
 
 def about(name: str) -> tuple[Mapping[str, str], bool]:
-    """Gives what the place of a file says, and whether a program put it there; nothing where none is known."""
-    for place in PLACES if len(name) <= LONGEST else ():
-        found = _compiled(place.path).search(name)
-        if found:
-            parts = {key: value for key, value in found.groupdict().items() if value}
-            said = {key: parts[key] for key in SAYS if key in parts}
-            command = {"command": place.command.format(**parts)} if place.command else {}
-            return {**said, **command}, place.source in BY_PROGRAMS
+    """Return the origin implied by a path (empty if unknown) and whether a tool generated the path."""
+    if len(name) > LONGEST:
+        return {}, False
+    for layout in PLACES:
+        match = _compiled(layout.path).search(name)
+        if match:
+            groups = {key: value for key, value in match.groupdict().items() if value}
+            origin = {key: groups[key] for key in SAYS if key in groups}
+            command = {"command": layout.command.format(**groups)} if layout.command else {}
+            return {**origin, **command}, layout.source in BY_PROGRAMS
     return {}, False
 
 
@@ -187,13 +189,13 @@ def node_folders(names: Iterable[str]) -> set[str]:
 
 
 def about_node_file(name: str, folders: set[str]) -> Mapping[str, str]:
-    """Return `about` for a file inside one of `node_folders`, or nothing for any other file."""
+    """Return the origin of a file inside one of the node `folders`, or an empty mapping for other files."""
     parts = name.split("/")
     for depth in range(len(parts) - 1, 0, -1):
         if "/".join(parts[:depth]) in folders:
-            found, generated = about("/".join(("0.0.0.0", *parts[depth:])))
-            if generated and found.get("machine") == "0.0.0.0":
-                return {**found, "machine": parts[depth - 1]}
+            origin, generated = about("/".join(("0.0.0.0", *parts[depth:])))
+            if generated and origin.get("machine") == "0.0.0.0":
+                return {**origin, "machine": parts[depth - 1]}
     return {}
 
 

@@ -1,4 +1,4 @@
-"""What is given to whoever reads evidence: a source, or the name of what could not be read, with the reason."""
+"""Result types for importing evidence files."""
 
 from __future__ import annotations
 
@@ -10,24 +10,23 @@ from typing import NamedTuple
 
 @dataclass(frozen=True)
 class Source:
-    """One text of the evidence, copied into the incident's folder.
+    """A text file copied into the incident folder.
 
     Parameters
     ----------
     name
-        How evidence names it, wherever it came from: ``support.zip/10.20.1.11/dmesg.log``. The copy is
-        ``sources/<name>`` in the incident's folder.
+        The name used in citations, such as ``support.zip/10.20.1.11/dmesg.log``.
     path
-        The copy: UTF-8, its secrets masked byte for byte. Evidence refers to its bytes by their offsets.
+        The UTF-8 copy at ``sources/<name>``, with secrets masked. Evidence cites byte offsets in it.
     digest
         SHA-256 of the copy, in hex.
     size
-        Bytes of the copy.
+        The size of the copy in bytes.
     about
-        What its place says (`places`): ``machine``, ``namespace``, ``pod``, ``container``, ``program``, and the
-        ``command`` that gives the same; only what is known.
+        The origin inferred by `layouts`. Possible keys are ``machine``, ``namespace``, ``pod``,
+        ``container``, ``program`` and ``command``.
     masked
-        How many secrets were masked, by what they were.
+        The number of masked secrets by type.
     """
 
     name: str
@@ -39,11 +38,11 @@ class Source:
 
 
 class NotRead(NamedTuple):
-    """What could not be read, or not all of it, and why in words that go on from its name: ``is an image``."""
+    """A skipped or partly read input. The reason is a phrase that follows the name: ``is an image``."""
 
     name: str
     why: str
 
 
 class LimitExceeded(Exception):
-    """A limit is reached; the message says which, and how it is raised. What is in hand is given up."""
+    """A limit was reached and the current input is abandoned. The message explains how to proceed."""

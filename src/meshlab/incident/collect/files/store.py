@@ -1,6 +1,6 @@
-"""The place of the copies: ``sources/`` in the incident's folder, and beside it ``sources.json``, which lists them.
+"""Store evidence copies in the incident's ``sources/`` folder and index them in ``sources.json``.
 
-The list is there from the beginning, marked as unfinished: so a folder that was left half-made is known as such.
+The index is first written with an "unfinished" flag, so that an interrupted import can be detected.
 """
 
 from __future__ import annotations
@@ -29,18 +29,18 @@ FORMAT = "meshlab-sources-1"
 SOURCES = "sources"
 LIST = "sources.json"
 OWN_FILES = (LIST, "incident.json")
-"""Files that tell a folder of meshlab's."""
+"""Files that identify an incident folder."""
 WATCH, LOGS = "samples.jsonl", "logs"
-"""What a watch writes into its folder. They are evidence like any other, and copied too: people may add to them."""
+"""The output of a watch. It is copied like other evidence, because users may add to it."""
 RESERVE = 256 << 20
-"""Bytes of the disk that stay free: others need it too, and what is found in the evidence is written as well."""
+"""Disk space left free for other programs and for the analysis results."""
 _LOOK_AGAIN = 64 << 20
 _PART = "sources.part"
 _FULL = "does not fit on the disk: free some space or choose another output folder"
 
 
 class Store:
-    """Writes the copies, each under a name of its own, as long as there is room."""
+    """Write uniquely named copies within the size limit and the available disk space."""
 
     def __init__(self, folder: Path, limits: Limits) -> None:
         self.folder = folder
@@ -53,12 +53,12 @@ class Store:
         self._before: set[str] = set()
 
     def begin(self, paths: Iterable[Path], size: int) -> None:
-        """Makes the folder, or takes it up where it is ours, for files of a size.
+        """Create or reuse the incident folder for inputs that total `size` bytes.
 
         Raises
         ------
         InputError
-            There are files in it that meshlab did not write, or one of these; or it cannot be written, or not so much.
+            The folder contains unrelated files or an input path, is not writable, or has too little space.
         """
         for path in paths:
             inside = Path(os.path.realpath(path)).is_relative_to(os.path.realpath(self.folder))
@@ -77,23 +77,23 @@ class Store:
             self._list({"unfinished": True, "before": sorted(self._before)})
 
     def _take_up(self) -> None:
-        """Makes sure that the folder is new or ours, and remembers what an earlier run copied to it."""
+        """Check that the folder is empty or an incident folder, and load the names of earlier copies."""
         if self.root.is_symlink():
             self.root.unlink()
-        there = {entry.name for entry in os.scandir(self.folder)} - {_PART}
-        if there and (not is_ours(self.folder) or (SOURCES in there and LIST not in there)):
+        existing = {entry.name for entry in os.scandir(self.folder)} - {_PART}
+        if existing and (not is_ours(self.folder) or (SOURCES in existing and LIST not in existing)):
             message = "contains files that meshlab did not write"
             raise InputError.single(self.folder, message, "choose a new or empty folder")
         _check_formats(self.folder)
-        if LIST in there:
-            # One that was spoiled remembers nothing.
+        if LIST in existing:
+            # Treat a corrupt index as empty.
             with suppress(InputError, AttributeError, KeyError, TypeError):
-                listed = read_json(self.folder / LIST)
-                names = [*listed.get("before", ()), *(row["name"] for row in listed.get("sources", ()))]
+                index = read_json(self.folder / LIST)
+                names = [*index.get("before", ()), *(row["name"] for row in index.get("sources", ()))]
                 self._before = {name for name in names if name == safe(name)}
 
     def no_room(self, size: int) -> str:
-        """Gives why a file of so many bytes is not copied, before it is; nothing where there is room."""
+        """Return why a file of `size` bytes does not fit, or an empty string if it does."""
         if size > self._left:
             return f"needs {told(size)}, but only {told(self._left)} remain of {self._most()}"
         free = shutil.disk_usage(self.folder).free
@@ -105,34 +105,34 @@ class Store:
 
     @contextmanager
     def aside(self, parts: Iterable[bytes]) -> Iterator[BinaryIO]:
-        """Gives a file that nobody else sees, as long as it is used: nothing in it is masked yet."""
-        left = self._left
+        """Yield the data as a seekable temporary file. It is private because secrets are not yet masked."""
+        remaining_bytes = self._left
         with _room(), TemporaryFile(dir=self.folder) as file:
             try:
                 for part in parts:
                     self._take(len(part))
                     file.write(part)
             finally:
-                self._left = left
+                self._left = remaining_bytes
             file.seek(0)
             yield file
 
     def keep(self, name: str, parts: Iterable[bytes]) -> tuple[Path, str, int]:
-        """Writes a copy; gives where it is, its digest and its size.
+        """Write a copy atomically and return its path, digest and size.
 
         Raises
         ------
         LimitExceeded
-            There is no room for all of it; nothing of it is left then.
+            The file does not fit. No partial copy remains.
         """
         path = self.root / name
-        half = self.folder / _PART
+        temp_path = self.folder / _PART
         digest = hashlib.sha256()
         size = 0
-        left = self._left
+        remaining_bytes = self._left
         try:
-            half.unlink(missing_ok=True)
-            with _room(), half.open("xb") as file:  # through no link
+            temp_path.unlink(missing_ok=True)
+            with _room(), temp_path.open("xb") as file:  # exclusive creation does not follow symlinks
                 for part in parts:
                     self._take(len(part))
                     file.write(part)
@@ -140,29 +140,29 @@ class Store:
                     size += len(part)
                 self._make(path.parent)
             if path.is_dir() and not path.is_symlink():
-                shutil.rmtree(path)  # of an earlier run
-            half.replace(path)
+                shutil.rmtree(path)  # left by an earlier run
+            temp_path.replace(path)
         except LimitExceeded:
-            self._left = left
+            self._left = remaining_bytes
             raise
         finally:
-            half.unlink(missing_ok=True)
+            temp_path.unlink(missing_ok=True)
         return path, digest.hexdigest(), size
 
     def drop(self, source: Source) -> None:
-        """Takes back a copy that is not needed."""
+        """Delete a copy and release its share of the size limit."""
         source.path.unlink()
         self._left += source.size
 
     def finish(self, sources: Sequence[Source], not_read: Sequence[NotRead]) -> None:
-        """Writes the list, and removes what an earlier run copied and this one did not."""
+        """Remove stale copies from earlier runs and write the final index."""
         for name in self._before - {source.name for source in sources}:
             path = self.root / name
-            with suppress(OSError):  # it is gone, or a folder above is not empty
+            with suppress(OSError):  # already removed, or a parent folder is not empty
                 if Path(os.path.realpath(path.parent)).is_relative_to(os.path.realpath(self.root)):
                     path.unlink()
-                    for above in path.relative_to(self.root).parents:
-                        (self.root / above).rmdir()
+                    for parent in path.relative_to(self.root).parents:
+                        (self.root / parent).rmdir()
         content = {
             "sources": [
                 {
@@ -174,7 +174,7 @@ class Store:
                 }
                 for source in sources
             ],
-            "not_read": [{"name": name, "why": why} for name, why in not_read],
+            "not_read": [{"name": name, "why": reason} for name, reason in not_read],
         }
         with self._writing():
             self._list(content)
@@ -186,9 +186,9 @@ class Store:
         except (FileExistsError, NotADirectoryError):
             raise InputError.single(self.folder, "is a file, not a folder", "pass a folder") from None
         except OSError as error:
-            why = (error.strerror or str(error)).lower()
+            reason = (error.strerror or str(error)).lower()
             raise InputError.single(
-                self.folder, f"cannot be written: {why}", "choose another folder"
+                self.folder, f"cannot be written: {reason}", "choose another folder"
             ) from None
 
     def _take(self, size: int) -> None:
@@ -202,11 +202,11 @@ class Store:
                 raise LimitExceeded(_FULL)
 
     def _most(self) -> str:
-        most = self._limits.size
-        return f"the {told(most)} limit: --limits size={ceil(4 * most / 1e9)}GB"
+        max_bytes = self._limits.size
+        return f"the {told(max_bytes)} limit: --limits size={ceil(4 * max_bytes / 1e9)}GB"
 
     def _make(self, folder: Path) -> None:
-        """Makes a folder for copies; a file of an earlier run that is in its place, or a link, is removed."""
+        """Create a folder and its parents, replacing any file or symlink at those paths."""
         if folder in self._made:
             return
         if folder != self.root:
@@ -220,11 +220,11 @@ class Store:
         self._made.add(folder)
 
     def _list(self, content: dict[str, Any]) -> None:
-        half = self.folder / _PART
-        half.unlink(missing_ok=True)
-        with half.open("x", encoding="utf-8") as file:
+        temp_path = self.folder / _PART
+        temp_path.unlink(missing_ok=True)
+        with temp_path.open("x", encoding="utf-8") as file:
             json.dump({"format": FORMAT, **content}, file, indent=1)
-        half.replace(self.folder / LIST)
+        temp_path.replace(self.folder / LIST)
 
 
 @contextmanager
@@ -238,20 +238,20 @@ def _room() -> Iterator[None]:
 
 
 def changed(folder: Path) -> list[str]:
-    """Gives the copies that are gone, or are not what was read: offsets and lines in them mean nothing any more.
+    """Return the names of missing or modified copies, whose cited offsets and lines are no longer valid.
 
     Raises
     ------
     InputError
-        The list cannot be read.
+        The index cannot be read.
     """
-    again = "read the files again: meshlab incident ingest"
+    hint = "read the files again: meshlab incident ingest"
     _check_formats(folder)
     try:
-        listed = {row["name"]: row["sha256"] for row in read_json(folder / LIST, again)["sources"]}
-        return [name for name, digest in listed.items() if _digest(folder / SOURCES / safe(name)) != digest]
+        index = {row["name"]: row["sha256"] for row in read_json(folder / LIST, hint)["sources"]}
+        return [name for name, digest in index.items() if _digest(folder / SOURCES / safe(name)) != digest]
     except (KeyError, TypeError, AttributeError):
-        raise InputError.single(folder / LIST, "is not a valid list of sources", again) from None
+        raise InputError.single(folder / LIST, "is not a valid list of sources", hint) from None
 
 
 def _check_formats(folder: Path) -> None:
@@ -272,7 +272,7 @@ def _digest(path: Path) -> str:
 
 
 def is_ours(folder: Path) -> bool:
-    """Tells whether meshlab made a folder."""
+    """Return whether the folder contains incident metadata written by meshlab."""
     for name in OWN_FILES:
         try:
             with (folder / name).open("rb") as file:

@@ -1,4 +1,4 @@
-"""Archives and packed files taken apart, within each other as far as the limits go, down to what is neither."""
+"""Unpack nested archives and compressed files, with limits on depth and expansion."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ from meshlab.model.parsing.archives.zips import BEGINNINGS, zip_members
 from meshlab.model.parsing.streams import Damaged, Stream
 
 MOST_GROWTH = 1_000
-"""How much more than its packed size may come out of an archive, once it is more than `SMALL`.
+"""The limit on unpacked size divided by input size, enforced above `EXPANSION_CHECK_BYTES`.
 
-A log that says the same every second shrinks to a 300th in gzip, and further in xz and zstd.
+A log that repeats one message every second compresses 300:1 with gzip, and more with xz or zstd.
 """
 SMALL = 256 << 20
 MOST_PACKED = 2
-"""Packings around one file: there are files that unpack to themselves."""
+"""A limit is needed because some files decompress to themselves."""
 
 
 class File(NamedTuple):
-    """A file that is no archive: the names that it may have, the best one first, and its size where that is known."""
+    """A file's candidate names (best first), content and size in bytes (0 if unknown)."""
 
     names: tuple[str, ...]
     stream: Stream
@@ -36,16 +36,16 @@ class File(NamedTuple):
 
 
 class Unpacker:
-    """Takes one named file apart.
+    """Unpack one input file.
 
     Parameters
     ----------
     store
-        Where an archive within another is put while it is read.
-    deepest
-        Archives within each other that are opened.
-    packed
-        Gives how large the named file is, or how much of it came so far.
+        Provides temporary storage for nested archives.
+    max_depth
+        The maximum nesting of archives.
+    get_input_size
+        Returns the size of the input file, or the bytes read so far from a pipe.
     """
 
     def __init__(self, store: Store, deepest: int, packed: Callable[[], int]) -> None:
@@ -55,28 +55,30 @@ class Unpacker:
         self._grown = 0
 
     def files(self, file: File, place: Path | None = None) -> Iterator[File | NotRead]:
-        """Gives the files that one holds, or itself; each must be taken before the next is asked for.
+        """Yield an archive's members, or the file itself. Consume each before requesting the next.
 
         Raises
         ------
         LimitExceeded
-            More comes out of it than any evidence holds.
+            The input expands beyond `MAX_EXPANSION_RATIO`.
         """
         yield from self._files(file, file.names, place)
 
     def _files(
         self, file: File, called: tuple[str, ...], place: Path | None, archives: int = 0, packings: int = 0
     ) -> Iterator[File | NotRead]:
-        """`called` are the names with the endings that tell of a packing."""
+        """Unpack recursively. `original_names` still have their compression extensions."""
         past_zeros(file.stream)
         head = file.stream.peek(HEAD)
-        packing = next((packing for packing in PACKINGS if head.startswith(packing.magic)), None)
-        if packing is not None:
+        compression = next(
+            (compression for compression in PACKINGS if head.startswith(compression.magic)), None
+        )
+        if compression is not None:
             if packings == MOST_PACKED:
                 yield NotRead(called[0], f"is compressed more than {MOST_PACKED} times: {BY_HAND}")
                 return
-            stream = self._counted(Stream(packing.unpack(file.stream)))
-            inner = File((_without_ending(file.names[0], packing), *called), stream)
+            stream = self._counted(Stream(compression.unpack(file.stream)))
+            inner = File((_without_ending(file.names[0], compression), *called), stream)
             yield from self._files(inner, called, None, archives, packings + 1)
         elif head.startswith(BEGINNINGS) or is_tar(head):
             if archives == self._deepest:
@@ -108,7 +110,7 @@ class Unpacker:
 
     @contextmanager
     def _members(self, stream: Stream, place: Path | None) -> Iterator[Members]:
-        """Opens an archive; a zip is read from its end, so one that only comes by is put aside."""
+        """Open a tar or zip archive. A zip has its directory at the end, so a streamed zip is spooled first."""
         if not stream.peek(4).startswith(BEGINNINGS):
             yield tar_members(stream)
             return
@@ -116,9 +118,9 @@ class Unpacker:
             yield zip_members(file, self._counted)
 
     def _counted(self, source: Stream) -> Stream:
-        """Gives a stream that ends the reading where more comes out than any evidence holds."""
+        """Wrap a stream so that it raises `LimitExceeded` beyond `MAX_EXPANSION_RATIO`."""
 
-        def parts() -> Iterator[bytes]:
+        def read_chunks() -> Iterator[bytes]:
             for part in source.parts():
                 self._grown += len(part)
                 if self._grown > SMALL and self._grown > MOST_GROWTH * self._packed():
@@ -129,9 +131,9 @@ class Unpacker:
             if source.damage:
                 raise Damaged(source.damage)
 
-        return Stream(parts())
+        return Stream(read_chunks())
 
 
 def _without_ending(name: str, packing: Compression) -> str:
-    ending = next((ending for ending in packing.endings if name.lower().endswith(ending)), "")
-    return name[: len(name) - len(ending)] or name
+    extension = next((extension for extension in packing.endings if name.lower().endswith(extension)), "")
+    return name[: len(name) - len(extension)] or name

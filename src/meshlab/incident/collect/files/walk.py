@@ -1,4 +1,4 @@
-"""The files that a person names, those of folders included; links are not followed out of what was named."""
+"""List the files under an input path without following symlinks inside folders."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _OWN = "is an incident folder: pass it separately to read its files"
 
 
 class InputFile(NamedTuple):
-    """A file: the names that evidence may give it, the best one first, and where it is; or why it is not read."""
+    """A file's candidate names (best first), its path, and the reason to skip it, if any."""
 
     names: tuple[str, ...]
     path: Path
@@ -24,22 +24,22 @@ class InputFile(NamedTuple):
 
 
 def named(path: Path, apart: Path) -> Iterator[InputFile]:
-    """Gives the files of a path, folder by folder in the order of their names.
+    """Yield the files under `path` in name order, skipping `output_folder`.
 
-    Inside a folder they are named from there on; `apart`, where the incident is written, is left out.
+    Files in a folder are named relative to that folder.
     """
     if str(path) == STDIN:
         yield InputFile(("standard-input",), path)
         return
     try:
-        folder = path.is_dir()
-        there = folder or os.path.lexists(path)
-    except OSError as error:  # a folder above it is closed to us
+        is_folder = path.is_dir()
+        exists = is_folder or os.path.lexists(path)
+    except OSError as error:  # a parent folder is not accessible
         yield InputFile((str(path),), path, f"cannot be read: {(error.strerror or str(error)).lower()}")
         return
-    if not there:
+    if not exists:
         yield InputFile((str(path),), path, f"does not exist: {near_file(path)}")
-    elif folder:
+    elif is_folder:
         prefix = "" if path.name == SOURCES else node_prefix(path.resolve(), by_name=False)
         for file in _inside(path, apart):
             yield file._replace(names=(prefix + file.names[0],)) if prefix else file
@@ -50,7 +50,7 @@ def named(path: Path, apart: Path) -> Iterator[InputFile]:
 
 
 def _inside(path: Path, apart: Path) -> Iterator[InputFile]:
-    top = Path(os.path.realpath(path))
+    real_root = Path(os.path.realpath(path))
     apart = Path(os.path.realpath(apart))
     folders = [path]
     while folders:
@@ -60,37 +60,46 @@ def _inside(path: Path, apart: Path) -> Iterator[InputFile]:
         try:
             entries = sorted(os.scandir(folder), key=lambda entry: entry.name)
         except OSError as error:
-            yield _named(folder, path, top, f"cannot be read: {(error.strerror or str(error)).lower()}")
+            yield _named(folder, path, real_root, f"cannot be read: {(error.strerror or str(error)).lower()}")
             continue
         if not entries:
-            yield _named(folder, path, top, "is an empty folder")
+            yield _named(folder, path, real_root, "is an empty folder")
         elif any(entry.name in OWN_FILES for entry in entries) and is_ours(folder):
             if folder == path:
-                watched = (path / WATCH).is_file()
-                if watched:
-                    yield _named(path / WATCH, path, top)
-                inner = [path / LOGS] if watched else [path / SOURCES, path / LOGS]
-                folders += [one for one in inner if one.is_dir() and any(one.iterdir())]
+                has_samples = (path / WATCH).is_file()
+                if has_samples:
+                    yield _named(path / WATCH, path, real_root)
+                subfolders = [path / LOGS] if has_samples else [path / SOURCES, path / LOGS]
+                folders += [
+                    subfolder for subfolder in subfolders if subfolder.is_dir() and any(subfolder.iterdir())
+                ]
             else:
-                yield _named(folder, path, top, _OWN)
+                yield _named(folder, path, real_root, _OWN)
         elif folder.name == ".git":
-            yield _named(folder, path, top, "is Git metadata")
+            yield _named(folder, path, real_root, "is Git metadata")
         else:
-            inner = []
+            subfolders = []
             for entry in entries:
-                place = Path(entry.path)
+                entry_path = Path(entry.path)
                 if entry.is_dir(follow_symlinks=False):
-                    inner.append(place)
+                    subfolders.append(entry_path)
                 else:
-                    yield _named(place, path, top, _link(place, top) if entry.is_symlink() else "")
-            folders += reversed(inner)
+                    yield _named(
+                        entry_path,
+                        path,
+                        real_root,
+                        _link(entry_path, real_root) if entry.is_symlink() else "",
+                    )
+            folders += reversed(subfolders)
 
 
 def _named(place: Path, path: Path, top: Path, why: str = "") -> InputFile:
-    """Names a file from the folder on that was named; with that folder's name, where another has the same."""
-    inner = place.relative_to(path).as_posix()
-    whole = top.name or "root"
-    return InputFile((whole,) if inner == "." else (inner, f"{whole}/{inner}"), place, why)
+    """Name a file relative to the input folder. A fallback name with that folder's name resolves collisions."""
+    relative_name = place.relative_to(path).as_posix()
+    root_name = top.name or "root"
+    return InputFile(
+        (root_name,) if relative_name == "." else (relative_name, f"{root_name}/{relative_name}"), place, why
+    )
 
 
 def _link(place: Path, top: Path) -> str:

@@ -1,1 +1,4 @@
-"""Watching a cluster: probes, samples, and the Timeline that they amount to."""
+"""Probe a live cluster and turn the samples into a Timeline.
+
+Start with `observer`, which records samples, and `timeline_builder`, which interprets them.
+"""

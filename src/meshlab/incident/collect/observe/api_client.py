@@ -1,9 +1,8 @@
-"""The Kubernetes API asked through every endpoint at once if need be, with deadlines, for an observer's questions.
+"""A Kubernetes API client that hedges probe requests across endpoints.
 
-An ordinary client waits long on a silent endpoint before it tries the next. An observer must not: it would
-take its own client's patience for an outage. So a question that one endpoint has not answered within
-`HEDGE_S` is put to the next as well, and the first answer counts; all questions are safe to ask twice. Where all
-answers are slow it waits longer: asking thrice would make a busy API busier.
+A normal client waits a long time before it fails over, and an observer would mistake that wait for an outage.
+This client also sends the request to the next endpoint after `HEDGE_S` and uses the first response. All
+requests must be idempotent. The delay grows when all responses are slow, to avoid adding load to a busy API.
 """
 
 from __future__ import annotations
@@ -28,23 +27,25 @@ if TYPE_CHECKING:
     from urllib3 import PoolManager
 
 HEDGE_S = 0.6
-USUALS, RECENT = 4.0, 0.2
-"""A question is put to the next only after so many usual waits; the share by which each answer moves what is usual."""
+HEDGE_LATENCY_FACTOR = 4.0
+"""Hedge a request only after this multiple of the mean latency."""
+LATENCY_SMOOTHING = 0.2
+"""The weight of each response in the moving average of latency."""
 PATIENCE_S = 4.0
 THREADS = 48
 PORT = 6443
 NOBODY_BEHIND = (502, b"proxy error")
-"""How Omni says that no API server answers it (v1.10.4 ``internal/backend/k8sproxy/proxy.go``)."""
+"""Omni's response when it reaches no API server (v1.10.4 ``internal/backend/k8sproxy/proxy.go``)."""
 
 
 def hedge_after(usual_s: float, patience_s: float) -> float:
-    """Gives the seconds after which the next endpoint is asked too: so soon that it has half the time to answer."""
-    return max(HEDGE_S, min(USUALS * usual_s, patience_s / 2))
+    """Return the seconds before trying the next endpoint, leaving it half the timeout if possible."""
+    return max(HEDGE_S, min(HEDGE_LATENCY_FACTOR * usual_s, patience_s / 2))
 
 
 @dataclass(frozen=True)
 class Reply:
-    """An answer of the API: who gave it, its status, its body."""
+    """An HTTP response and the name of the endpoint that sent it."""
 
     endpoint: str
     status: int
@@ -52,22 +53,22 @@ class Reply:
 
     @property
     def data(self) -> dict[str, Any]:
-        """The body as a JSON object; empty where it is none."""
+        """The body as a JSON object, or an empty dict if it is not one."""
         return decode_object(self.body)
 
     @property
     def of_api(self) -> bool:
-        """Whether the API speaks for itself here (a Status object), and not a pod behind its proxy."""
+        """Whether this is a Status object from the API server, as opposed to a proxied pod's response."""
         return self.data.get("kind") == "Status" and "apiVersion" in self.data
 
     @property
     def message(self) -> str:
-        """What it says went wrong."""
+        """The error message, or the HTTP status if there is none."""
         return str(self.data.get("message") or f"HTTP {self.status}")[:300]
 
 
 class _Endpoint:
-    """One API server: where it is reached now, and the connections to it; or a relay that asks whichever it finds."""
+    """The current address and connection pool of one API server, or of a proxy for several."""
 
     def __init__(
         self, host: str, port: int, dial: Callable[[str], str], pool: PoolManager, relay: str = ""
@@ -83,7 +84,6 @@ class _Endpoint:
         self._look()
 
     def _look(self) -> None:
-        """Finds where it is reached now."""
         with self._looking:
             try:
                 self._address = self._dial(self._host)
@@ -92,21 +92,21 @@ class _Endpoint:
                 self.no_way = str(error)
 
     def _look_again(self) -> None:
-        """Has that done beside the questions: a cloud or an SSH host may take its time, and be the one that is away."""
+        """Refresh the address without blocking requests. The cloud API or SSH host may be slow or down."""
         if not self._looking.locked():
             threading.Thread(target=self._look, name=f"look-for-{self._host}", daemon=True).start()
 
     def request(
         self, method: str, path: str, body: bytes | None, content_type: str, headers: Mapping[str, str]
     ) -> tuple[int, bytes]:
-        """Gives status and body of its answer.
+        """Send a request and return the status and body.
 
         Raises
         ------
-        Silent
-            It gave none in time.
-        NoPath
-            It was not asked: no way leads to it.
+        NoResponseError
+            The endpoint did not respond in time.
+        ProbePathError
+            There is no route to the endpoint.
         """
         import urllib3
 
@@ -115,46 +115,46 @@ class _Endpoint:
             raise NoPath(self.no_way)
         url = f"https://{self._address}:{self._port}{path}"
         try:
-            answer = send_request(self._pool, method, url, headers, body, content_type)
+            response = send_request(self._pool, method, url, headers, body, content_type)
         except urllib3.exceptions.HTTPError as error:
             self._look_again()
-            unasked = (urllib3.exceptions.NewConnectionError, urllib3.exceptions.ConnectTimeoutError)
-            if self._relay and isinstance(error, unasked):
+            connect_errors = (urllib3.exceptions.NewConnectionError, urllib3.exceptions.ConnectTimeoutError)
+            if self._relay and isinstance(error, connect_errors):
                 raise NoPath(f"{self._relay} does not answer") from None
             raise Silent(type(error).__name__) from None
-        if self._relay and (answer.status, answer.data.strip()) == NOBODY_BEHIND:
+        if self._relay and (response.status, response.data.strip()) == NOBODY_BEHIND:
             raise Silent(f"{self._relay} reaches no API server")
-        return answer.status, answer.data
+        return response.status, response.data
 
     def close(self) -> None:
         self._pool.clear()
 
 
 class ApiProbeClient:
-    """The way to the Kubernetes API over several endpoints.
+    """A Kubernetes API client with fast failover between endpoints.
 
     Parameters
     ----------
     endpoints
-        Cluster address by name of the machine that serves there.
+        Cluster addresses by machine name.
     kubeconfig
         Credentials and the CA to trust.
     dial
-        Gives the address to connect to for a cluster address; asked again after each silence, for a machine may come
-        back at another one.
-    patience_s
-        After so many seconds without an answer, the API is silent.
+        Maps a cluster address to the address to connect to. It is called again after each connection
+        failure, because a machine may return with a new address.
+    timeout_s
+        The time after which the API counts as unresponsive.
     relay
-        Who passes questions on, where the endpoints are no API servers: its silence is not theirs.
-    anyway
-        Whether to begin where no way leads to any endpoint: one is looked for at each question.
+        The name of the proxy, if the endpoints are proxies. A proxy outage is not an API outage.
+    allow_unreachable
+        Start even if no endpoint has a route. Each request then looks for one.
 
     Raises
     ------
     InputError
         The kubeconfig cannot be used.
-    NoWay
-        No way leads to any endpoint.
+    NoRouteError
+        No endpoint has a route.
     """
 
     def __init__(
@@ -171,15 +171,15 @@ class ApiProbeClient:
         import urllib3
 
         try:
-            known = Kubeconfig.read(kubeconfig)
-            context, self._headers = known.tls(), known.headers()
+            config = Kubeconfig.read(kubeconfig)
+            context, self._headers = config.tls(), config.headers()
         except ValueError as error:
             raise InputError.single(
                 "kubeconfig", f"cannot be used: {error}", "fetch it again from a control-plane machine"
             ) from None
         self.patience_s = patience_s
         self.servers = () if relay else tuple(endpoints)
-        """The machines whose API servers can be asked one by one."""
+        """The machines whose API servers can be addressed individually."""
         self._names = list(endpoints)
         timeout = urllib3.Timeout(connect=patience_s / 2, read=patience_s)
         self._endpoints = {
@@ -188,15 +188,17 @@ class ApiProbeClient:
             )
             for name, address in endpoints.items()
         }
-        lost = {name: endpoint.no_way for name, endpoint in self._endpoints.items() if endpoint.no_way}
-        if lost and len(lost) == len(self._endpoints) and not anyway:
-            raise NoWay("; ".join(dict.fromkeys(lost.values())))
+        route_errors = {
+            name: endpoint.no_way for name, endpoint in self._endpoints.items() if endpoint.no_way
+        }
+        if route_errors and len(route_errors) == len(self._endpoints) and not anyway:
+            raise NoWay("; ".join(dict.fromkeys(route_errors.values())))
         self._lock = threading.Lock()
         self._usual_s = 0.0
         self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix="api-door")
 
     def close(self) -> None:
-        """Closes its connections; questions still open end by their own time-outs."""
+        """Close the connections. Requests in flight run until they time out."""
         self._threads.shutdown(wait=False, cancel_futures=True)
         for endpoint in self._endpoints.values():
             endpoint.close()
@@ -211,65 +213,66 @@ class ApiProbeClient:
         headers: Mapping[str, str] = MappingProxyType({}),
         patience_s: float = 0.0,
     ) -> Reply:
-        """Gives the first good answer of any endpoint; the worst it gets when there is none.
+        """Return the first usable response from any endpoint, or else the last server error.
 
-        An answer is good when its status is below 500, or comes from a pod behind the proxy.
+        A response is usable if its status is below 500 or it comes from a proxied pod.
 
         Raises
         ------
-        Silent
-            No endpoint answered in time.
-        NoPath
-            None was asked: no way leads to any.
+        NoResponseError
+            No endpoint responded in time.
+        ProbePathError
+            No endpoint has a route.
         """
-        limit = monotonic() + (patience_s or self.patience_s)
+        deadline = monotonic() + (patience_s or self.patience_s)
         with self._lock:
             names = list(self._names)
         hedge_s = hedge_after(self._usual_s, patience_s or self.patience_s)
-        asked: dict[Future[Reply], str] = {}
-        since: dict[str, float] = {}
+        pending: dict[Future[Reply], str] = {}
+        sent_at: dict[str, float] = {}
         refused: Reply | None = None
         errors: list[str] = []
-        silent = False
-        while monotonic() < limit:
+        unresponsive = False
+        while monotonic() < deadline:
             if names:
                 name = names.pop(0)
-                since[name] = monotonic()
-                asked[self._threads.submit(self._one, name, method, path, body, kind, headers)] = name
-            step = min(hedge_s if names else limit - monotonic(), limit - monotonic())
-            done, _ = wait(asked, timeout=max(0.0, step), return_when=FIRST_COMPLETED)
+                sent_at[name] = monotonic()
+                pending[self._threads.submit(self._one, name, method, path, body, kind, headers)] = name
+            step = min(hedge_s if names else deadline - monotonic(), deadline - monotonic())
+            done, _ = wait(pending, timeout=max(0.0, step), return_when=FIRST_COMPLETED)
             for future in done:
-                name = asked.pop(future)
+                name = pending.pop(future)
                 try:
                     reply = future.result()
                 except (Silent, NoPath) as error:
                     errors.append(f"{name}: {error}")
-                    silent = silent or isinstance(error, Silent)
+                    unresponsive = unresponsive or isinstance(error, Silent)
                     continue
                 if reply.status < 500 or not reply.of_api:
                     self._prefer(name)
-                    self._usual_s += RECENT * (monotonic() - since[name] - self._usual_s)
+                    latency_s = monotonic() - sent_at[name]
+                    self._usual_s += LATENCY_SMOOTHING * (latency_s - self._usual_s)
                     return reply
                 refused = reply
-            if not asked and not names:
+            if not pending and not names:
                 break
         if refused is not None:
             return refused
-        why = "; ".join(errors) or f"no API server answered within {patience_s or self.patience_s:g} s"
-        raise Silent(why) if silent or asked else NoPath(why)
+        reason = "; ".join(errors) or f"no API server answered within {patience_s or self.patience_s:g} s"
+        raise Silent(reason) if unresponsive or pending else NoPath(reason)
 
     def read(self, path: str, endpoint: str = "") -> Reply:
-        """Gives the answer to a GET whose body may be long: of one API server, or of the first that gives a good one.
+        """GET a potentially large body from `endpoint`, or from the first endpoint that serves it.
 
-        They are asked one after the other, and waited for as long as something comes: nothing long is sent twice.
-        Who refused is asked once more at the end: until etcd has elected a leader, all of them refuse.
+        Endpoints are tried in sequence to avoid duplicate downloads. There is no timeout while data arrives.
+        Endpoints that return a server error are retried once, because all of them fail during an etcd election.
 
         Raises
         ------
-        Silent
-            None answered in time.
-        NoPath
-            None was asked: no way leads to any, or none to this one alone.
+        NoResponseError
+            No endpoint responded in time.
+        ProbePathError
+            No endpoint has a route, or `endpoint` cannot be addressed individually.
         """
         if endpoint and endpoint not in self._endpoints:
             raise NoPath(
@@ -292,11 +295,11 @@ class ApiProbeClient:
             refused[name] = reply
         if refused:
             return next(reversed(refused.values()))
-        why = "; ".join(map(str, errors))
-        raise Silent(why) if any(isinstance(error, Silent) for error in errors) else NoPath(why)
+        reason = "; ".join(map(str, errors))
+        raise Silent(reason) if any(isinstance(error, Silent) for error in errors) else NoPath(reason)
 
     def _prefer(self, name: str) -> None:
-        """The endpoint that answered is asked first the next time."""
+        """Try this endpoint first on the next request."""
         with self._lock:
             if self._names[0] != name:
                 self._names.remove(name)

@@ -1,4 +1,7 @@
-"""What changed from one answer to the next, as events: each lies between the question before and the answer."""
+"""Turn differences between consecutive samples into timeline events.
+
+Each change happened between the previous request and the response that shows it.
+"""
 
 from __future__ import annotations
 
@@ -12,30 +15,41 @@ from meshlab.incident.collect.observe.samples import Sample, Samples
 from meshlab.model import Event, State, Topology
 
 Words = tuple[tuple[str, str], tuple[str, str]]
-"""Kind and text of the event with which something begins to be so, and of that with which it ends."""
+"""The event kind and text for the start of a condition, followed by those for its end."""
 
 
 def listed(samples: Samples, names: Mapping[str, str]) -> Iterator[tuple[Sample, frozenset[str]]]:
-    """Gives the voters of etcd whenever its leader lists others than before; a follower may be behind.
+    """Yield the etcd voters whenever the leader's list changes. Followers' lists may be stale.
 
-    A member that has never answered goes by its id.
+    A member that never responded is identified by its ID.
     """
-    before = None
+    previous = None
     for sample in samples.of_etcd_leaders():
         if "voters" in sample.answer:
-            now = frozenset(names.get(str(one), str(one)) for one in sample.answer["voters"])
-            if now != before:
-                yield sample, (before := now)
+            voters = frozenset(
+                names.get(str(member_id), str(member_id)) for member_id in sample.answer["voters"]
+            )
+            if voters != previous:
+                previous = voters
+                yield sample, voters
 
 
 def strangers(voters: Iterable[object], names: Mapping[str, str], topology: Topology) -> int:
-    """Counts the voters of etcd, given by id, that no machine can be; one that never answered may be any of them."""
-    own = {name for group in topology.raft_groups if group.name == "etcd" for name in group.voters}
-    return max(0, sum(str(one) not in names for one in voters) - len(own - {*names.values()}))
+    """Count the etcd voter IDs that cannot belong to a machine in the topology.
+
+    Each machine that never responded can account for one unrecognized ID.
+    """
+    expected = {name for group in topology.raft_groups if group.name == "etcd" for name in group.voters}
+    unrecognized_count = sum(str(member_id) not in names for member_id in voters)
+    unidentified_machines = expected - set(names.values())
+    return max(0, unrecognized_count - len(unidentified_machines))
 
 
 class Changes:
-    """The events of a watch. `names` has the machine of each member of etcd; `silent` gives who is so at an instant."""
+    """Detect events in the samples of a watch.
+
+    `member_names` maps etcd member IDs to machines. `unresponsive_at` lists the unresponsive machines at a time.
+    """
 
     def __init__(
         self,
@@ -51,7 +65,7 @@ class Changes:
         self._end = samples.horizon
 
     def events(self) -> Iterator[Event]:
-        """Gives them all; what was so when the watch began is at zero."""
+        """Yield all events. Conditions present at the start of the watch have time zero."""
         yield from self._elections()
         yield from self._restarts()
         yield from self._activations()
@@ -71,19 +85,19 @@ class Changes:
         return Event(time, component, text, kind, lines, earlier=max(0.0, time - before.sent))
 
     def _turns(self, component: str, told: Iterable[tuple[Sample, bool]], words: Words) -> Iterator[Event]:
-        """Gives when something began to be so, and when it no longer was."""
-        before = None
-        was = False
-        for sample, now in told:
-            if now != was:
-                yield self._event(before, sample, component, *words[not now])
-            before = sample
-            was = now
+        """Yield an event whenever a condition becomes true or false."""
+        previous = None
+        was_active = False
+        for sample, is_active in told:
+            if is_active != was_active:
+                yield self._event(previous, sample, component, *words[not is_active])
+            previous = sample
+            was_active = is_active
 
     def _elections(self) -> Iterator[Event]:
-        """Who led etcd at the start, and each change of leader since, from the highest term anyone reports."""
+        """Yield the initial etcd leader and each change, using the highest reported term."""
         known = (0, "")
-        before = None
+        previous = None
         for sample in self._samples.answers("etcd"):
             term = int(sample.answer.get("term", 0))
             leader = str(sample.answer.get("leader") or "0")
@@ -91,120 +105,137 @@ class Changes:
                 continue
             if (term, leader) != known:
                 text = f"{self._names.get(leader, f'member {leader}')} leads in term {term}"
-                yield self._event(before, sample, "etcd", "election" if before else "leader", text)
+                yield self._event(previous, sample, "etcd", "election" if previous else "leader", text)
             known = (term, leader)
-            before = sample
+            previous = sample
 
     def _activations(self) -> Iterator[Event]:
-        before = None
+        previous = None
         for sample in self._samples.answers("vault"):
             answer = sample.answer
             if answer.get("sealed") or answer.get("standby", True) or not answer.get("initialized", True):
                 continue
-            if before is None or sample.component != before.component:
-                kind = "election" if before else "leader"
-                yield self._event(before, sample, "vault", kind, f"{sample.component} is active")
-            before = sample
+            if previous is None or sample.component != previous.component:
+                kind = "election" if previous else "leader"
+                yield self._event(previous, sample, "vault", kind, f"{sample.component} is active")
+            previous = sample
 
     def _seals(self) -> Iterator[Event]:
-        for name, asked in self._samples.of("vault").items():
-            heard = [one for one in asked if one.answered and one.answer.get("initialized", True)]
-            words = ("seal", f"Vault on {name} is sealed"), ("unseal", f"Vault on {name} is unsealed")
-            for event in self._turns(name, ((one, bool(one.answer.get("sealed"))) for one in heard), words):
-                yield self._first_heard(event, asked, heard)
+        for name, samples in self._samples.of("vault").items():
+            answered = [
+                sample for sample in samples if sample.answered and sample.answer.get("initialized", True)
+            ]
+            labels = ("seal", f"Vault on {name} is sealed"), ("unseal", f"Vault on {name} is unsealed")
+            for event in self._turns(
+                name, ((sample, bool(sample.answer.get("sealed"))) for sample in answered), labels
+            ):
+                yield self._first_heard(event, samples, answered)
 
     def _services(self) -> Iterator[Event]:
-        """When each machine began to say that its etcd or its kubelet is away, and when it no longer did."""
-        for name, asked in self._samples.of("machine").items():
-            heard = [one for one in asked if one.answered]
-            away = [readings.services_away(one) for one in heard]
+        """Yield events when a machine reports etcd or the kubelet going down or recovering."""
+        for name, samples in self._samples.of("machine").items():
+            answered = [sample for sample in samples if sample.answered]
+            down_services = [readings.services_away(sample) for sample in answered]
             for service in ("etcd", "kubelet"):
                 begins, ends = (
-                    (f"{service}-{how}", f"{service} on {name} is {how}") for how in ("away", "back")
+                    (f"{service}-{status}", f"{service} on {name} is {status}") for status in ("away", "back")
                 )
-                told = zip(heard, (service in one for one in away), strict=True)
-                for event in self._turns(name, told, (begins, ends)):
-                    yield self._first_heard(event, asked, heard)
+                conditions = zip(answered, (service in services for services in down_services), strict=True)
+                for event in self._turns(name, conditions, (begins, ends)):
+                    yield self._first_heard(event, samples, answered)
 
     def _unheard(self) -> Iterator[Event]:
-        for name, asked in self._samples.of("machine").items():
-            words = (
+        for name, samples in self._samples.of("machine").items():
+            labels = (
                 ("talos-away", f"the Talos API of {name} is unresponsive, but its pods respond"),
                 ("talos-back", f"the Talos API of {name} answers, or its pods no longer do"),
             )
-            yield from self._turns(name, ((one, LIVES in one.answer) for one in asked), words)
+            yield from self._turns(name, ((sample, LIVES in sample.answer) for sample in samples), labels)
 
     def _first_heard(self, event: Event, asked: Sequence[Sample], heard: Sequence[Sample]) -> Event:
-        """What is told in the first answer after a silence at the beginning may have come about in it."""
+        """Redate a time-zero event if the first probes failed, since it may have happened during that gap."""
         if event.time or heard[0] is asked[0]:
             return event
         return self._event(asked[0], heard[0], event.component, event.kind, event.text)
 
     def _restarts(self) -> Iterator[Event]:
-        for name, asked in self._samples.of("machine").items():
-            for before, sample in pairwise(
-                one for one in asked if one.answered and one.answer.get("boot_id")
-            ):
-                if before.answer["boot_id"] != sample.answer["boot_id"]:
-                    yield self._event(before, sample, name, "restart", f"{name} rebooted")
+        for name, samples in self._samples.of("machine").items():
+            with_boot_id = (sample for sample in samples if sample.answered and sample.answer.get("boot_id"))
+            for previous, sample in pairwise(with_boot_id):
+                if previous.answer["boot_id"] != sample.answer["boot_id"]:
+                    yield self._event(previous, sample, name, "restart", f"{name} rebooted")
 
     def _members(self) -> Iterator[Event]:
-        """Who says that it is a learner, whom the leader has as a member no more, and whom without a machine."""
-        lists = [one for one in self._samples.of_etcd_leaders() if "voters" in one.answer]
-        for name, asked in self._samples.of("etcd").items():
-            told = ((one, bool(one.answer.get("learner"))) for one in asked if one.answered)
-            words = ("learner", f"{name} is a learner of etcd"), ("voter", f"{name} votes in etcd")
-            yield from self._turns(name, told, words)
-            foreign = ((one, FOREIGN in one.answer) for one in asked if one.answered or FOREIGN in one.answer)
-            words = (
+        """Yield events for etcd learners, second clusters, removed members and voters without a machine."""
+        member_lists = [sample for sample in self._samples.of_etcd_leaders() if "voters" in sample.answer]
+        for name, samples in self._samples.of("etcd").items():
+            conditions = (
+                (sample, bool(sample.answer.get("learner"))) for sample in samples if sample.answered
+            )
+            labels = ("learner", f"{name} is a learner of etcd"), ("voter", f"{name} votes in etcd")
+            yield from self._turns(name, conditions, labels)
+            foreign = (
+                (sample, FOREIGN in sample.answer)
+                for sample in samples
+                if sample.answered or FOREIGN in sample.answer
+            )
+            labels = (
                 ("founded", f"{name} is a member of a second etcd"),
                 ("rejoined", f"{name} has left the second etcd"),
             )
-            yield from self._turns(name, foreign, words)
-            own = {id for id, machine in self._names.items() if machine == name}
-            gone = (
-                (one, own.isdisjoint((*one.answer["voters"], *one.answer.get("learners", ()))))
-                for one in lists
+            yield from self._turns(name, foreign, labels)
+            member_ids = {id for id, machine in self._names.items() if machine == name}
+            removed = (
+                (
+                    sample,
+                    member_ids.isdisjoint((*sample.answer["voters"], *sample.answer.get("learners", ()))),
+                )
+                for sample in member_lists
             )
-            words = ("removed", f"{name} is not a member of etcd"), ("member", f"{name} is a member of etcd")
-            yield from self._turns(name, gone if own else (), words)
-        yield from self._dead_voters(lists)
+            labels = ("removed", f"{name} is not a member of etcd"), ("member", f"{name} is a member of etcd")
+            yield from self._turns(name, removed if member_ids else (), labels)
+        yield from self._dead_voters(member_lists)
 
     def _dead_voters(self, lists: Sequence[Sample]) -> Iterator[Event]:
-        """One event for each voter without a machine that comes, and one for each that goes."""
-        counts = [strangers(one.answer["voters"], self._names, self._topology) for one in lists]
-        for least in range(1, max(counts, default=0) + 1):
-            comes = "etcd has a voter without a machine"
-            goes = "each voter has a machine"
-            if least > 1:
-                comes = f"etcd has {least} voters without a machine"
-                goes = "etcd has one fewer voter without a machine"
-            told = zip(lists, (count >= least for count in counts), strict=True)
-            yield from self._turns("etcd", told, (("dead-voter", comes), ("live-voters", goes)))
+        """Yield an event whenever a voter without a machine is added or removed."""
+        counts = [strangers(sample.answer["voters"], self._names, self._topology) for sample in lists]
+        for threshold in range(1, max(counts, default=0) + 1):
+            added_text = "etcd has a voter without a machine"
+            removed_text = "each voter has a machine"
+            if threshold > 1:
+                added_text = f"etcd has {threshold} voters without a machine"
+                removed_text = "etcd has one fewer voter without a machine"
+            conditions = zip(lists, (count >= threshold for count in counts), strict=True)
+            yield from self._turns(
+                "etcd", conditions, (("dead-voter", added_text), ("live-voters", removed_text))
+            )
 
     def _alarms(self) -> Iterator[Event]:
         leading = self._samples.of_etcd_leaders()
-        words = ("alarm", "etcd raised the NOSPACE alarm"), ("disarm", "etcd has no alarm")
-        return self._turns("etcd", ((one, readings.is_full(one)) for one in leading), words)
+        labels = ("alarm", "etcd raised the NOSPACE alarm"), ("disarm", "etcd has no alarm")
+        return self._turns("etcd", ((sample, readings.is_full(sample)) for sample in leading), labels)
 
     def _disks_and_widths(self) -> Iterator[Event]:
         for part, marks in (*disks_of(self._samples, self._topology), *widths(self._samples)):
             (name,) = part.machines
-            words = (
+            labels = (
                 ("disk-gone", f"a data disk of {name} is gone"),
                 ("disk-back", f"{name} has its data disks"),
             )
             if part.sort == "width":
-                words = (
+                labels = (
                     ("narrow", f"large packets to {name} are lost"),
                     ("wide", f"large packets reach {name}"),
                 )
-            told = ((one.sample, one.value is State.DOWN) for one in marks if one.value is not None)
-            yield from self._turns(name, told, words)
+            conditions = ((mark.sample, mark.value is State.DOWN) for mark in marks if mark.value is not None)
+            yield from self._turns(name, conditions, labels)
 
     def _tunnels(self) -> Iterator[Event]:
-        """Which pair has no tunnel, by the word of either end; of one that is silent that is no news."""
-        for pair, own in sorted(tunnels_down(self._samples, self._topology, self._silent).items()):
-            both = " and ".join(pair)
-            words = ("tunnel-down", f"{both} have no tunnel"), ("tunnel-up", f"{both} have a tunnel")
-            yield from self._turns("--".join(pair), own, words)
+        """Yield tunnel changes reported by either end, ignoring tunnels to unresponsive machines."""
+        for pair, reports in sorted(tunnels_down(self._samples, self._topology, self._silent).items()):
+            pair_label = " and ".join(pair)
+            labels = (
+                ("tunnel-down", f"{pair_label} have no tunnel"),
+                ("tunnel-up", f"{pair_label} have a tunnel"),
+            )
+            yield from self._turns("--".join(pair), reports, labels)

@@ -1,4 +1,4 @@
-"""The connections of an observer: which clients it has, and the probes that it makes of them."""
+"""Connect an observer to a cluster and build its probes."""
 
 from __future__ import annotations
 
@@ -30,27 +30,27 @@ if TYPE_CHECKING:
     from meshlab.live.talos.talosconfig import Talosconfig
 
 TIMEOUT_S = 2.0
-"""A machine that has not answered by then is silent."""
+"""The time after which a machine counts as unresponsive."""
 
 
 @dataclass
 class Connections:
-    """What an observer can ask; a part that is None is not looked at.
+    """The clients of an observer. Systems whose client is None are not probed.
 
     Parameters
     ----------
     talos
-        Makes a client of a machine, given its name.
-    door
-        The way to the Kubernetes API.
+        Creates a Talos client for a machine name.
+    api_client
+        The Kubernetes API client.
     omni
-        One cheap call to Omni; None in direct mode.
+        Makes one cheap call to Omni. None in direct mode.
     vault_pods
-        Machine by Vault pod.
-    ways
-        What `talos` and `door` go by; closed with them.
+        Machine names by Vault pod.
+    routes
+        The network routes used by the Talos and Kubernetes clients, closed together with them.
     through_omni
-        Whether both lead through Omni.
+        Whether Omni proxies both clients.
     """
 
     topology: Topology
@@ -64,52 +64,57 @@ class Connections:
     _lines: list[TalosLine] = field(default_factory=list, repr=False)
 
     def probes(self) -> tuple[Probe, ...]:
-        """Gives the probes of everything that can be asked; where silence counts, each has a connection."""
-        found: list[Probe] = []
-        masters = {machine.name for machine in self.topology.control_plane}
+        """Build all available probes. Those that detect unresponsiveness get a dedicated connection."""
+        probes: list[Probe] = []
+        control_plane = {machine.name for machine in self.topology.control_plane}
         if self.talos is not None:
             for machine in self.topology.machines:
-                found.append(live.MachineProbe(machine.name, self._line(machine.name)))
-                seldom = self._line(machine.name)
-                found.append(CallProbe("mesh", machine.name, partial(live.probe_peers, seldom)))
+                probes.append(live.MachineProbe(machine.name, self._line(machine.name)))
+                shared_connection = self._line(machine.name)
+                probes.append(CallProbe("mesh", machine.name, partial(live.probe_peers, shared_connection)))
                 if any(not disk.system for disk in machine.disks):
-                    found.append(CallProbe("disks", machine.name, partial(live.probe_disks, seldom)))
-                if machine.name in masters:
-                    found.append(live.EtcdProbe(machine.name, self._line(machine.name)))
+                    probes.append(
+                        CallProbe("disks", machine.name, partial(live.probe_disks, shared_connection))
+                    )
+                if machine.name in control_plane:
+                    probes.append(live.EtcdProbe(machine.name, self._line(machine.name)))
         if self.door is not None:
-            found.append(live.WriteProbe(self.door))
-            found.append(CallProbe("nodes", "kubernetes-api", partial(live.probe_nodes, self.door)))
+            probes.append(live.WriteProbe(self.door))
+            probes.append(CallProbe("nodes", "kubernetes-api", partial(live.probe_nodes, self.door)))
             for name in self.door.servers:
-                found.append(CallProbe("api-server", name, partial(live.probe_api_server, self.door, name)))
-            found += self._pods(self.door)
+                probes.append(CallProbe("api-server", name, partial(live.probe_api_server, self.door, name)))
+            probes += self._pods(self.door)
         if self.omni is not None:
-            found.append(CallProbe("management", "management", partial(live.probe_omni, self.omni)))
-        return tuple(found)
+            probes.append(CallProbe("management", "management", partial(live.probe_omni, self.omni)))
+        return tuple(probes)
 
     def _pods(self, door: ApiProbeClient) -> Iterable[Probe]:
         for pod, machine in self.vault_pods.items():
-            line = PodLine(door, manifests_vault.NAMESPACE, pod, manifests_vault.PORT, "https")
-            yield CallProbe("vault", machine, partial(live.probe_vault, line, pod))
-        ways: dict[str, PodLine] = {}
+            proxy = PodLine(door, manifests_vault.NAMESPACE, pod, manifests_vault.PORT, "https")
+            yield CallProbe("vault", machine, partial(live.probe_vault, proxy, pod))
+        proxies_by_machine: dict[str, PodLine] = {}
         for workload in self.topology.workloads:
             chain = manifests_chains.CHAINS.get(workload.role)
             if chain is not None:
-                line = PodLine(door, manifests_chains.NAMESPACE, f"{workload.name}-0", chain.port)
-                yield live.ChainProbe(workload.name, workload.role, line)
-                ways |= dict.fromkeys(workload.machines[:1], line)
-        yield from (CallProbe("width", name, partial(live.probe_width, line)) for name, line in ways.items())
+                proxy = PodLine(door, manifests_chains.NAMESPACE, f"{workload.name}-0", chain.port)
+                yield live.ChainProbe(workload.name, workload.role, proxy)
+                proxies_by_machine |= dict.fromkeys(workload.machines[:1], proxy)
+        yield from (
+            CallProbe("width", name, partial(live.probe_width, proxy))
+            for name, proxy in proxies_by_machine.items()
+        )
 
     def _line(self, machine: str) -> TalosLine:
-        make = self.talos
-        assert make is not None
-        line = TalosLine(lambda: make(machine))
-        self._lines.append(line)
-        return line
+        create_client = self.talos
+        assert create_client is not None
+        connection = TalosLine(lambda: create_client(machine))
+        self._lines.append(connection)
+        return connection
 
     def close(self) -> None:
-        """Ends every connection."""
-        for line in self._lines:
-            line.drop()
+        """Close every connection."""
+        for connection in self._lines:
+            connection.drop()
         if self.door is not None:
             self.door.close()
         if self.ways is not None:
@@ -132,57 +137,61 @@ def connect(
     omni: Callable[[], object] | None = None,
     anyway: bool = False,
 ) -> Connections:
-    """Gives the connections to a cluster that bring-up has made.
+    """Connect to a provisioned cluster.
 
     Parameters
     ----------
-    anyway
-        Whether to give them also where no way leads to any API server yet: it is looked for again and again.
+    allow_unreachable
+        Succeed even if no API server has a route yet, and keep looking for one.
 
     Raises
     ------
     CheckFailed
-        The strongbox has no credentials of it: the cluster was not brought up from here.
-    NoWay
-        No way leads to any of its API servers.
+        The secret store has no credentials because the cluster was provisioned elsewhere.
+    NoRouteError
+        No API server has a route.
     """
     config = credentials(topology, strongbox)
-    ways = Ways(target, topology.name)
-    if config.through_omni:  # its silence must be told from theirs
+    routes = Ways(target, topology.name)
+    if config.through_omni:  # probe Omni to distinguish its outages from the cluster's
         omni = omni or management_call(target)
 
-    def talos(machine: str) -> TalosClient:
-        return ways.talos(topology.machine(machine).address, config, timeout_s=TIMEOUT_S)
+    def create_talos_client(machine: str) -> TalosClient:
+        return routes.talos(topology.machine(machine).address, config, timeout_s=TIMEOUT_S)
 
     if strongbox.get(KUBECONFIG) is None:
         note = "no kubeconfig yet: the API and its pods are not probed"
-        return Connections(topology, talos, None, omni, {}, (note,), ways, config.through_omni)
-    with ExitStack() as opened:  # closed here, unless it is handed on
-        opened.callback(ways.close)
-        door = door_to(topology, strongbox, ways, anyway=anyway)
-        opened.callback(door.close)
-        pods, notes = vault_pods(topology, door)
-        opened.pop_all()
-    return Connections(topology, talos, door, omni, pods, notes, ways, config.through_omni)
+        return Connections(
+            topology, create_talos_client, None, omni, {}, (note,), routes, config.through_omni
+        )
+    with ExitStack() as cleanup:  # closes the clients only on failure
+        cleanup.callback(routes.close)
+        api_client = door_to(topology, strongbox, routes, anyway=anyway)
+        cleanup.callback(api_client.close)
+        pods, notes = vault_pods(topology, api_client)
+        cleanup.pop_all()
+    return Connections(
+        topology, create_talos_client, api_client, omni, pods, notes, routes, config.through_omni
+    )
 
 
 def credentials(topology: Topology, strongbox: Strongbox) -> Talosconfig:
-    """Gives what a cluster's machines are spoken to with.
+    """Load the cluster's Talos credentials.
 
     Raises
     ------
     CheckFailed
-        The strongbox has none: the cluster was not brought up from here.
+        The secret store has none because the cluster was provisioned elsewhere.
     """
     from meshlab.live.talos.talosconfig import Talosconfig
 
-    kept = strongbox.get(TALOSCONFIG)
-    if kept is None:
+    stored = strongbox.get(TALOSCONFIG)
+    if stored is None:
         raise CheckFailed(
             f"no credentials of {topology.name} are in the secret store: bring it up first (`meshlab apply`), or import"
             " its talosconfig"
         )
-    return Talosconfig.from_yaml(Secret(kept.reveal_text(), name="talosconfig"))
+    return Talosconfig.from_yaml(Secret(stored.reveal_text(), name="talosconfig"))
 
 
 def door_to(
@@ -193,29 +202,31 @@ def door_to(
     patience_s: float = PATIENCE_S,
     anyway: bool = False,
 ) -> ApiProbeClient:
-    """Gives the way to the Kubernetes API of a cluster.
+    """Create a Kubernetes API client from the stored credentials.
 
     Raises
     ------
     CheckFailed
-        The strongbox has no credentials of it.
-    StrongboxError
-        There is no kubeconfig of it yet.
-    NoWay
-        No way leads to any of its API servers.
+        The secret store has no Talos credentials.
+    SecretStoreError
+        The secret store has no kubeconfig yet.
+    NoRouteError
+        No API server has a route.
     """
     kubeconfig = Secret(strongbox.need(KUBECONFIG).reveal_text(), name="kubeconfig")
     config = credentials(topology, strongbox)
     if config.through_omni:
         server = urlsplit(Kubeconfig.read(kubeconfig).server)
-        at = {"omni": str(server.hostname)}
-        return ApiProbeClient(at, kubeconfig, port=server.port or 443, patience_s=patience_s, relay="Omni")
-    masters = {machine.name: machine.address for machine in topology.control_plane}
-    return ApiProbeClient(masters, kubeconfig, dial=ways.dial, patience_s=patience_s, anyway=anyway)
+        endpoints = {"omni": str(server.hostname)}
+        return ApiProbeClient(
+            endpoints, kubeconfig, port=server.port or 443, patience_s=patience_s, relay="Omni"
+        )
+    control_plane = {machine.name: machine.address for machine in topology.control_plane}
+    return ApiProbeClient(control_plane, kubeconfig, dial=ways.dial, patience_s=patience_s, anyway=anyway)
 
 
 def vault_pods(topology: Topology, door: ApiProbeClient) -> tuple[dict[str, str], tuple[str, ...]]:
-    """Gives the machine of each Vault pod; while the API is away, as the spec places them, with a note."""
+    """Return the machine of each Vault pod, and any notes. Fall back to the spec if the API is unreachable."""
     workload = next((w for w in topology.workloads if w.role == "vault"), None)
     if workload is None:
         return {}, ()

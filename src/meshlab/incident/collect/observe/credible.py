@@ -1,4 +1,4 @@
-"""Which answers and silences are not to be taken for what they seem, by what the others say."""
+"""Cross-check probe samples and reclassify those that would misrepresent the cluster's state."""
 
 from __future__ import annotations
 
@@ -14,107 +14,125 @@ from meshlab.incident.collect.observe.samples import Sample, Samples
 from meshlab.model import Topology
 
 LIVES = "lives"
-"""In the answer of a question that went unanswered while the pods of its machine answered."""
+"""Marks a Talos probe that got no response while the machine's pods responded."""
 FOREIGN = "foreign"
-"""In the answer of a member of another etcd."""
+"""Marks a response from a member of a different etcd cluster."""
 THROUGH_TALOS = ("machine", "etcd", "mesh", "disks")
 IN_A_ROW = 3
-"""Fewer questions go unanswered by chance, and tell how good the observer's way is."""
+"""Shorter runs of failures happen by chance and reflect the observer's own connection."""
 SLOW_S = 1.0
-"""Half the time that a machine has: where most answers take longer, some come too late. An estimate, as the next."""
+"""Half the probe timeout (an estimate). Above this median latency, some probes will time out."""
 AROUND_S = 5.0
-"""Answers so near to a question tell how quick Omni was then."""
+"""The window around a request in which Omni's latency is measured (an estimate)."""
 
 
 def credible(samples: Samples, topology: Topology) -> Samples:
-    """Gives the samples as they are to be judged."""
-    return _of_one_etcd(_alive_by_pods(_in_omnis_time(_once_connected(samples), topology), topology))
+    """Return the samples with misleading results removed or reclassified."""
+    samples = _once_connected(samples)
+    samples = _in_omnis_time(samples, topology)
+    samples = _alive_by_pods(samples, topology)
+    return _of_one_etcd(samples)
 
 
 def _once_connected(samples: Samples) -> Samples:
-    """Gives the samples without each first question that ran out of time, where the next was answered.
+    """Drop a probe's first sample if it timed out and the second succeeded.
 
-    It had to make its connection, at the same moment as all others.
+    First requests are slow because all probes connect at the same time.
     """
-    first: dict[tuple[str, str], list[Sample]] = {}
-    for one in samples.items:
-        if len(own := first.setdefault((one.probe, one.component), [])) < 2:
-            own.append(one)
-    pairs = (own for own in first.values() if len(own) == 2)
-    late = {
-        id(one) for one, then in pairs if one.outcome == "silent" and one.latency > WAITED_S and then.answered
+    first_samples: dict[tuple[str, str], list[Sample]] = {}
+    for sample in samples.items:
+        pair = first_samples.setdefault((sample.probe, sample.component), [])
+        if len(pair) < 2:
+            pair.append(sample)
+    pairs = (pair for pair in first_samples.values() if len(pair) == 2)
+    timed_out_ids = {
+        id(sample)
+        for sample, second in pairs
+        if sample.outcome == "silent" and sample.latency > WAITED_S and second.answered
     }
-    return (
-        replace(samples, items=tuple(one for one in samples.items if id(one) not in late))
-        if late
-        else samples
+    if not timed_out_ids:
+        return samples
+    return replace(
+        samples, items=tuple(sample for sample in samples.items if id(sample) not in timed_out_ids)
     )
 
 
 def _in_omnis_time(samples: Samples, topology: Topology) -> Samples:
-    """Gives the samples with what failed while Omni was away or slow itself as without a path.
+    """Mark probes that failed while Omni was down or slow as "no-path".
 
-    Omni is too slow where that befell as many questions as there are machines. A machine that is not heard at all,
-    while most others are again and again, is silent all the same.
+    Omni counts as too slow once as many probes are affected as there are machines. A machine still counts as
+    unresponsive if most others respond repeatedly in the meantime.
     """
     if not samples.through_omni:
         return samples
     omni = _Omni(samples)
-    signs = _signs(samples, topology, (*THROUGH_TALOS, "vault"))
-    heard = [sorted(one.got for one in own if one.answered) for own in samples.of("machine").values()]
+    liveness_times = _signs(samples, topology, (*THROUGH_TALOS, "vault"))
+    response_times = [
+        sorted(sample.got for sample in history if sample.answered)
+        for history in samples.of("machine").values()
+    ]
     hosts = _hosts(topology)
 
-    def alone(one: Sample) -> bool:
-        own = signs.get(hosts.get(one.component, one.component))
-        if own is None:
+    def is_isolated_failure(one: Sample) -> bool:
+        history = liveness_times.get(hosts.get(one.component, one.component))
+        if history is None:
             return False
-        n = bisect_left(own, one.sent)
-        start = own[n - 1] if n else 0.0
-        end = own[n] if n < len(own) else samples.horizon
-        others = sum(bisect_left(times, end) - bisect_left(times, start) >= IN_A_ROW for times in heard)
-        return 2 * others > len(heard)
+        index = bisect_left(history, one.sent)
+        start = history[index - 1] if index else 0.0
+        end = history[index] if index < len(history) else samples.horizon
+        responsive_count = sum(
+            bisect_left(times, end) - bisect_left(times, start) >= IN_A_ROW for times in response_times
+        )
+        return 2 * responsive_count > len(response_times)
 
-    def omnis(one: Sample) -> bool:
+    def is_explained_by_omni(one: Sample) -> bool:
         if one.answered:
             return one.probe == "kubernetes-api" and one.latency > PATIENCE_S and omni.slow(one)
         if one.outcome == "no-path" or one.probe == "management":
             return False
         return omni.away(one) or (one.outcome == "silent" and one.latency > WAITED_S and omni.slow(one))
 
-    doubted = [one for one in samples.items if omnis(one) and not alone(one)]
-    ours = set(map(id, doubted))
-    missed = sorted(one.got for one in doubted if not one.answered)
+    affected = [
+        sample for sample in samples.items if is_explained_by_omni(sample) and not is_isolated_failure(sample)
+    ]
+    affected_ids = set(map(id, affected))
+    failure_times = sorted(sample.got for sample in affected if not sample.answered)
 
-    def judged(one: Sample) -> Sample:
-        if id(one) in ours:
+    def reclassify(one: Sample) -> Sample:
+        if id(one) in affected_ids:
             return replace(one, outcome="no-path", answer={}, error="Omni was unreachable or too slow")
-        if one.probe == "management" and one.answered and len(_near(missed, one)) >= len(heard):
+        if (
+            one.probe == "management"
+            and one.answered
+            and len(_near(failure_times, one)) >= len(response_times)
+        ):
             return replace(one, answer={**one.answer, TOO_SLOW: True})
         return one
 
-    return replace(samples, items=tuple(map(judged, samples.items))) if doubted else samples
+    return replace(samples, items=tuple(map(reclassify, samples.items))) if affected else samples
 
 
 class _Omni:
-    """How quickly Omni passed questions on."""
+    """Omni's availability and proxy latency during a watch."""
 
     def __init__(self, samples: Samples) -> None:
-        answers = (one for one in samples.items if one.probe == "machine" and one.answered)
-        passed = sorted((one.sent, one.latency) for one in answers)
-        self._times = [time for time, _ in passed]
-        self._waits = [wait for _, wait in passed]
-        own = samples.of("management").get("management", ())
-        self._unheard = sorted(one.got for one in own if not one.answered or one.latency > WAITED_S)
+        answers = (sample for sample in samples.items if sample.probe == "machine" and sample.answered)
+        proxied = sorted((sample.sent, sample.latency) for sample in answers)
+        self._times = [time for time, _ in proxied]
+        self._waits = [latency for _, latency in proxied]
+        omni_samples = samples.of("management").get("management", ())
+        self._unheard = sorted(
+            sample.got for sample in omni_samples if not sample.answered or sample.latency > WAITED_S
+        )
 
     def away(self, one: Sample) -> bool:
-        """Says whether neither Omni answered in time nor any machine: what refused may stand in front of it."""
-        first, last = (
-            bisect_left(self._times, time) for time in (one.sent, max(one.got, one.sent + WAITED_S))
-        )
+        """Return whether neither Omni nor any machine responded in time. An error may come from a proxy before Omni."""
+        first = bisect_left(self._times, one.sent)
+        last = bisect_left(self._times, max(one.got, one.sent + WAITED_S))
         return first == last and bool(_near(self._unheard, one))
 
     def slow(self, one: Sample) -> bool:
-        """Says whether machines answered late before or after a question."""
+        """Return whether machines responded slowly just before or after the sample."""
         near = _near(self._times, one)
         now = bisect_left(self._times, one.sent)
         sides = self._waits[near.start : now], self._waits[now : near.stop]
@@ -122,45 +140,51 @@ class _Omni:
 
 
 def _near(times: Sequence[float], one: Sample) -> range:
-    """Gives which of some sorted times are about a question."""
+    """Return the indices of the sorted times within `OMNI_WINDOW_S` of a sample."""
     return range(bisect_left(times, one.sent - AROUND_S), bisect_left(times, one.got + AROUND_S))
 
 
 def _hosts(topology: Topology) -> dict[str, str]:
-    """Gives the machine of each workload that has only one."""
-    return {one.name: one.machines[0] for one in topology.workloads if len(one.machines) == 1}
+    """Map each single-machine workload to its machine."""
+    return {
+        workload.name: workload.machines[0] for workload in topology.workloads if len(workload.machines) == 1
+    }
 
 
 def _signs(samples: Samples, topology: Topology, probes: Sequence[str]) -> dict[str, list[float]]:
-    """Gives by machine when it was asked what it answered: to some probes, or by a chain node. Sorted."""
+    """Return each machine's sorted send times of successful `probes` and blockchain probes."""
     hosts = _hosts(topology)
-    found: dict[str, list[float]] = {one.name: [] for one in topology.machines}
-    for one in samples.items:
-        name = hosts.get(one.component, one.component)
-        if one.answered and one.probe in (*probes, "chain") and name in found:
-            found[name].append(one.sent)
-    return {name: sorted(times) for name, times in found.items()}
+    times_by_machine: dict[str, list[float]] = {machine.name: [] for machine in topology.machines}
+    for sample in samples.items:
+        name = hosts.get(sample.component, sample.component)
+        if sample.answered and sample.probe in (*probes, "chain") and name in times_by_machine:
+            times_by_machine[name].append(sample.sent)
+    return {name: sorted(times) for name, times in times_by_machine.items()}
 
 
 def _alive_by_pods(samples: Samples, topology: Topology) -> Samples:
-    """Gives the samples with each silence of Talos between two answers of its machine's pods as one without a path.
+    """Mark unanswered Talos probes as "no-path" while the machine's pods keep responding.
 
-    Talos is reached by a way of its own: a tunnel to Omni, or port 50000. Pods are asked through Kubernetes.
+    Talos has a separate network path: a tunnel to Omni, or port 50000. Pods are probed through Kubernetes.
     """
-    own = {kind: samples.of(kind) for kind in THROUGH_TALOS}
-    signs = _signs(samples, topology, ("vault", "api-server"))
-    unheard: set[int] = set()
-    for name, asked in own["machine"].items():
-        for start, end in _alive(asked, signs.get(name, ()), samples):
-            questions = (one for kind in THROUGH_TALOS for one in own[kind].get(name, ()))
-            unheard |= {
-                id(one) for one in questions if one.outcome == "silent" and start < one.got and one.sent < end
+    samples_by_kind = {kind: samples.of(kind) for kind in THROUGH_TALOS}
+    liveness_times = _signs(samples, topology, ("vault", "api-server"))
+    affected_ids: set[int] = set()
+    for name, machine_samples in samples_by_kind["machine"].items():
+        for start, end in _alive(machine_samples, liveness_times.get(name, ()), samples):
+            talos_samples = (
+                sample for kind in THROUGH_TALOS for sample in samples_by_kind[kind].get(name, ())
+            )
+            affected_ids |= {
+                id(sample)
+                for sample in talos_samples
+                if sample.outcome == "silent" and start < sample.got and sample.sent < end
             }
-    if not unheard:
+    if not affected_ids:
         return samples
     items = (
-        replace(one, outcome="no-path", answer={LIVES: True}) if id(one) in unheard else one
-        for one in samples.items
+        replace(sample, outcome="no-path", answer={LIVES: True}) if id(sample) in affected_ids else sample
+        for sample in samples.items
     )
     return replace(samples, items=tuple(items))
 
@@ -168,53 +192,77 @@ def _alive_by_pods(samples: Samples, topology: Topology) -> Samples:
 def _alive(
     asked: Sequence[Sample], signs: Sequence[float], samples: Samples
 ) -> Iterator[tuple[float, float]]:
-    """Gives the stretches in which a machine was silent to each question, with signs of life soon before and after."""
-    soon = 2 * samples.interval + 2.0
+    """Yield the periods in which every Talos probe failed but pods responded shortly before and after."""
+    window_s = 2 * samples.interval + 2.0
 
-    def sign_in(start: float, end: float) -> bool:
+    def has_response_between(start: float, end: float) -> bool:
         return bisect_left(signs, start) < bisect_left(signs, end)
 
-    def lives(one: Sample) -> bool:
-        before = one.sent < soon or sign_in(one.sent - soon, one.sent)
-        after = one.got + soon > samples.horizon or sign_in(one.got, one.got + soon)
-        return one.outcome == "silent" and before and after and sign_in(one.sent - soon, one.got + soon)
+    def is_talos_only_failure(one: Sample) -> bool:
+        before = one.sent < window_s or has_response_between(one.sent - window_s, one.sent)
+        after = one.got + window_s > samples.horizon or has_response_between(one.got, one.got + window_s)
+        return (
+            one.outcome == "silent"
+            and before
+            and after
+            and has_response_between(one.sent - window_s, one.got + window_s)
+        )
 
-    for alive, some in groupby(asked, key=lives):
-        if alive and len(run := list(some)) >= IN_A_ROW:
+    for alive, group in groupby(asked, key=is_talos_only_failure):
+        if alive and len(run := list(group)) >= IN_A_ROW:
             yield run[0].sent - samples.interval, run[-1].got + samples.interval
 
 
 def _of_one_etcd(samples: Samples) -> Samples:
-    """Gives the samples with the answers of a second etcd as refusals: whom its leader lists says nothing of the first.
+    """Mark responses from a second etcd cluster as refused, since they do not describe the main cluster.
 
-    A machine that is bootstrapped again founds one. Members are of one cluster where they name each other; the first
-    is that of most machines. One that is restored from a snapshot has other ids too, but not at the same time.
+    Bootstrapping a machine again creates a second cluster. Members that reference each other belong to one
+    cluster, and the main cluster has the most machines. A cluster restored from a snapshot also has new IDs,
+    but does not overlap the original in time.
     """
     clusters: list[tuple[set[object], list[Sample]]] = []
-    for one in (one for one in samples.items if one.probe == "etcd" and one.answered):
-        said = one.answer
-        if said.get("leader") not in (None, "", "0"):
-            ids = {said.get("member_id"), said["leader"], *said.get("voters", ()), *said.get("learners", ())}
-            same = [cluster for cluster in clusters if cluster[0] & ids] or [(set(), [])]
-            for more, answers in same[1:]:
-                same[0][0].update(more)
-                same[0][1].extend(answers)
-            same[0][0].update(ids)
-            same[0][1].append(one)
-            clusters = [same[0], *(cluster for cluster in clusters if cluster[0].isdisjoint(same[0][0]))]
+    for sample in (sample for sample in samples.items if sample.probe == "etcd" and sample.answered):
+        status = sample.answer
+        if status.get("leader") not in (None, "", "0"):
+            ids = {
+                status.get("member_id"),
+                status["leader"],
+                *status.get("voters", ()),
+                *status.get("learners", ()),
+            }
+            overlapping = [cluster for cluster in clusters if cluster[0] & ids] or [(set(), [])]
+            merged_ids, merged_samples = overlapping[0]
+            for other_ids, answers in overlapping[1:]:
+                merged_ids.update(other_ids)
+                merged_samples.extend(answers)
+            merged_ids.update(ids)
+            merged_samples.append(sample)
+            clusters = [
+                overlapping[0],
+                *(cluster for cluster in clusters if cluster[0].isdisjoint(merged_ids)),
+            ]
     if len(clusters) < 2:
         return samples
-    first, *others = sorted(
+    main_cluster, *others = sorted(
         (answers for _, answers in clusters),
-        key=lambda own: (-len({one.component for one in own}), min(one.got for one in own)),
+        key=lambda cluster_samples: (
+            -len({sample.component for sample in cluster_samples}),
+            min(sample.got for sample in cluster_samples),
+        ),
     )
-    begin = min(one.sent for one in first)
-    end = max(one.got for one in first)
-    meanwhile = (own for own in others if sum(begin < one.sent and one.got < end for one in own) >= IN_A_ROW)
-    foreign = {id(one) for own in meanwhile for one in own}
-    why = "it is a member of another cluster"
+    begin = min(sample.sent for sample in main_cluster)
+    end = max(sample.got for sample in main_cluster)
+    concurrent = (
+        cluster_samples
+        for cluster_samples in others
+        if sum(begin < sample.sent and sample.got < end for sample in cluster_samples) >= IN_A_ROW
+    )
+    foreign = {id(sample) for cluster_samples in concurrent for sample in cluster_samples}
+    reason = "it is a member of another cluster"
     items = (
-        replace(one, outcome="refused", answer={FOREIGN: True}, error=why) if id(one) in foreign else one
-        for one in samples.items
+        replace(sample, outcome="refused", answer={FOREIGN: True}, error=reason)
+        if id(sample) in foreign
+        else sample
+        for sample in samples.items
     )
     return replace(samples, items=tuple(items))

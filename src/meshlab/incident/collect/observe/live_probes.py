@@ -1,4 +1,4 @@
-"""The probes of a live cluster: thin, each one question with a time-out."""
+"""Probes for Talos, etcd, Kubernetes, Vault, blockchain nodes and Omni, each with a short timeout."""
 
 from __future__ import annotations
 
@@ -20,23 +20,22 @@ if TYPE_CHECKING:
     from meshlab.live.talos.client import TalosClient
 
 LATE_ANSWERS = 3
-"""After so many questions in a row that were not answered in time, a connection is given up."""
 MEMBERS_EVERY = 5
-"""Of so many questions to a member of etcd one asks for its list of members too."""
+"""Every Nth etcd probe also fetches the member list."""
 HEIGHT_EVERY = 4
-"""Of so many questions to a chain node one asks for its height too."""
+"""Every Nth blockchain probe also fetches the block height."""
 LARGE = MappingProxyType({"X-Meshlab-Padding": "." * 2000})
-"""A header that fills a packet of any usual MTU; servers take 8 KB at least."""
+"""Fills a packet at any common MTU. Servers accept at least 8 KB of headers."""
 NO_ADDRESS = (400, "address not allowed")
-"""How the API's proxy answers for a pod that has none (Kubernetes ``pkg/registry/core/pod/strategy.go``)."""
+"""The API proxy's response for a pod without an IP (Kubernetes ``pkg/registry/core/pod/strategy.go``)."""
 BOOT_EVERY = 4
-"""The boot id is read with every fourth answer, and with the first after a silence."""
+"""Every Nth machine probe also reads the boot ID, as does the first probe after a failure."""
 
 
 class TalosLine:
-    """One machine's Talos client, made anew after a silence: a new connection sooner finds a machine that is back.
+    """A Talos client that reconnects after failures, to detect a recovered machine sooner.
 
-    Not at the first late answers: a machine that is busy would be made busier by every handshake.
+    It tolerates a few timeouts first, because each handshake adds load to a busy machine.
     """
 
     def __init__(self, make: Callable[[], TalosClient]) -> None:
@@ -46,16 +45,16 @@ class TalosLine:
         self._late = 0
 
     def ask(self, question: Callable[[TalosClient], Any]) -> Any:
-        """Puts a question.
+        """Call `request` with the client, connecting first if necessary.
 
         Raises
         ------
-        Silent
-            Nothing came back in time.
-        Refused
-            The machine answered with an error.
-        NoPath
-            It was not asked: no way leads to it, or this machine has too many open files, say.
+        NoResponseError
+            The machine did not respond in time.
+        ProbeRefusedError
+            The machine returned an error.
+        ProbePathError
+            There is no route, or a local error occurred, such as too many open files.
         """
         from meshlab.live.talos.errors import TalosError
 
@@ -66,7 +65,7 @@ class TalosLine:
             answer = question(client)
             self._late = 0
             return answer
-        except (TalosError, ValueError) as error:  # gRPC says by the latter that a channel is closed
+        except (TalosError, ValueError) as error:  # gRPC raises ValueError on a closed channel
             if client is not None and client is not self._client:
                 raise NoPath("its connection was closed by another probe") from None
             if not isinstance(error, TalosError):
@@ -77,20 +76,20 @@ class TalosLine:
                     self.drop()
                 raise Silent(f"{error.code}: {error.message}"[:200]) from None
             raise Refused(f"{error.code}: {error.message}"[:200]) from None
-        except (NoWay, OSError) as error:  # a machine's own failures are TalosErrors; this is on our side
+        except (NoWay, OSError) as error:  # local failures; remote ones raise TalosError
             self.drop()
             raise NoPath(str(error)[:200]) from None
 
     def drop(self) -> None:
-        """Ends the connection; the next question makes another."""
+        """Close the connection. The next call reconnects."""
         client, self._client = self._client, None
         if client is not None:
-            with suppress(Exception):  # it is given up: how it ends is of no interest
+            with suppress(Exception):  # the client is discarded anyway
                 client.close()
 
 
 class MachineProbe:
-    """Stage and readiness of a machine, by its own MachineStatus."""
+    """Probe a machine's stage and readiness through its MachineStatus resource."""
 
     kind = "machine"
 
@@ -106,8 +105,10 @@ class MachineProbe:
                 "stage": str(status.get("stage", "")),
                 "ready": bool((status.get("status") or {}).get("ready")),
                 "unmet": [
-                    f"{c.get('name')}: {c.get('reason')}" if c.get("reason") else str(c.get("name"))
-                    for c in (status.get("status") or {}).get("unmetConditions") or ()
+                    f"{condition.get('name')}: {condition.get('reason')}"
+                    if condition.get("reason")
+                    else str(condition.get("name"))
+                    for condition in (status.get("status") or {}).get("unmetConditions") or ()
                 ],
             }
             if self._asked % BOOT_EVERY == 0:
@@ -120,12 +121,12 @@ class MachineProbe:
 
 
 def probe_disks(line: TalosLine) -> Mapping[str, Any]:
-    """Which disks a machine has."""
-    return {"disks": sorted(one.id for one in line.ask(lambda client: client.list("Disks")))}
+    """List a machine's disks."""
+    return {"disks": sorted(disk.id for disk in line.ask(lambda client: client.list("Disks")))}
 
 
 class EtcdProbe:
-    """What one member of etcd says of its group, through its machine; now and then, whom it has as members."""
+    """Probe an etcd member's status through Talos, periodically including its member list."""
 
     kind = "etcd"
 
@@ -148,29 +149,29 @@ class EtcdProbe:
         }
 
     def _members(self) -> dict[str, list[str]]:
-        """Gives the ids of voters and learners; that a member does not list them says nothing against it."""
+        """Return the voter and learner IDs. A failure here does not fail the probe."""
         self._asked += 1
         if self._asked % MEMBERS_EVERY != 1:
             return {}
         try:
-            listed = self._line.ask(lambda client: client.etcd_member_list(query_local=True))
+            members = self._line.ask(lambda client: client.etcd_member_list(query_local=True))
         except (Silent, Refused, NoPath):
             return {}
         return {
-            "voters": sorted(f"{one.id:x}" for one in listed if not one.is_learner),
-            "learners": sorted(f"{one.id:x}" for one in listed if one.is_learner),
+            "voters": sorted(f"{member.id:x}" for member in members if not member.is_learner),
+            "learners": sorted(f"{member.id:x}" for member in members if member.is_learner),
         }
 
 
 def probe_peers(line: TalosLine) -> Mapping[str, Any]:
-    """What one machine says of its KubeSpan peers."""
-    found = line.ask(lambda client: client.list("KubeSpanPeerStatuses"))
-    specs = (resource.data for resource in found)
+    """Return the state of a machine's KubeSpan peers."""
+    resources = line.ask(lambda client: client.list("KubeSpanPeerStatuses"))
+    specs = (resource.data for resource in resources)
     return {"peers": {str(spec.get("label")): str(spec.get("state", "unknown")) for spec in specs}}
 
 
 class WriteProbe:
-    """A small write through the Kubernetes API: a Lease of the observer's own, in a namespace of its own."""
+    """Probe Kubernetes writes by renewing a Lease in the observer's namespace."""
 
     kind = "kubernetes-api"
     component = "kubernetes-api"
@@ -196,21 +197,21 @@ class WriteProbe:
         return {"endpoint": reply.endpoint}
 
     def _make(self, now: str) -> None:
-        space = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": self.namespace}}
+        namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": self.namespace}}
         lease = {
             "apiVersion": "coordination.k8s.io/v1",
             "kind": "Lease",
             "metadata": {"name": "observer", "namespace": self.namespace},
             "spec": {"holderIdentity": "meshlab", "renewTime": now},
         }
-        for path, body in (("/api/v1/namespaces", space), (self._path, lease)):
+        for path, body in (("/api/v1/namespaces", namespace), (self._path, lease)):
             reply = self._door.ask("POST", path, body)
             if reply.status not in (200, 201, 409):
                 raise Refused(f"{reply.endpoint}: {reply.message}", {"code": reply.status})
 
 
 def probe_api_server(door: ApiProbeClient, machine: str) -> Mapping[str, Any]:
-    """Whether the API server of one machine is ready."""
+    """Check the readiness of one machine's API server."""
     reply = door.read("/readyz", machine)
     if reply.status in (401, 403):
         raise NoPath(reply.message)
@@ -218,18 +219,18 @@ def probe_api_server(door: ApiProbeClient, machine: str) -> Mapping[str, Any]:
 
 
 def probe_nodes(door: ApiProbeClient) -> Mapping[str, Any]:
-    """Which machines have a Node object, by what an API server has in its cache."""
+    """List the Node names from an API server's cache."""
     try:
         reply = door.ask("GET", "/api/v1/nodes?resourceVersion=0")
     except Silent as error:
         raise NoPath(f"the Kubernetes API is unreachable: {error}") from None
     if reply.status != 200:
         raise NoPath(reply.message)
-    return {"nodes": sorted(str(one["metadata"]["name"]) for one in reply.data.get("items") or ())}
+    return {"nodes": sorted(str(node["metadata"]["name"]) for node in reply.data.get("items") or ())}
 
 
 class PodLine:
-    """The way to a pod through the API's proxy."""
+    """An HTTP client for one pod, using the API server's pod proxy."""
 
     def __init__(
         self,
@@ -249,14 +250,16 @@ class PodLine:
     def ask(
         self, method: str, path: str, body: object = None, headers: Mapping[str, str] = MappingProxyType({})
     ) -> Reply:
-        """Gives the pod's own answer, whatever its status.
+        """Return the pod's response, regardless of its status.
 
         Raises
         ------
-        Silent
-            The API answers, the pod does not.
-        NoPath
-            The API itself is away, so nothing is known of the pod.
+        NoResponseError
+            The API responds but the pod does not.
+        ProbeRefusedError
+            The pod does not exist, has not started or is not listening.
+        ProbePathError
+            The API is unavailable, so the pod's state is unknown.
         """
         try:
             reply = self._door.ask(
@@ -286,12 +289,12 @@ class PodLine:
             return False
 
     def takes_large(self) -> bool:
-        """Says whether a question that fills a packet reaches the pod; whatever it answers will do.
+        """Return whether a request that fills a packet gets any response from the pod.
 
         Raises
         ------
-        NoPath
-            A small one is not answered either, or a large one does not even reach the API: nothing is known.
+        ProbePathError
+            The test is inconclusive: small requests also fail, or large ones do not reach the API.
         """
         try:
             try:
@@ -307,12 +310,12 @@ class PodLine:
 
 
 def probe_width(line: PodLine) -> Mapping[str, Any]:
-    """Whether large packets pass from the API servers to a machine, where small ones do."""
+    """Check whether large packets from the API servers reach a machine that receives small ones."""
     return {"large": line.takes_large()}
 
 
 def probe_vault(line: PodLine, pod: str) -> Mapping[str, Any]:
-    """Health of one Vault pod; the component is the machine that it runs on."""
+    """Return the health of a Vault pod. The sample is recorded under the pod's machine."""
     reply = line.ask("GET", "/v1/sys/health")
     data = reply.data
     if "sealed" not in data:
@@ -326,7 +329,7 @@ def probe_vault(line: PodLine, pod: str) -> Mapping[str, Any]:
 
 
 class ChainProbe:
-    """Health of a chain node by its chain's own call (facts: live-bringup 2.4)."""
+    """Probe a blockchain node through its chain-specific health endpoint."""
 
     kind = "chain"
 
@@ -338,10 +341,10 @@ class ChainProbe:
         self._asked = 0
 
     def ask(self) -> Mapping[str, Any]:
-        began = time.monotonic()
+        started_at = time.monotonic()
         answer = {
             **self._ask(),
-            "waited_s": round(time.monotonic() - began, 4),
+            "waited_s": round(time.monotonic() - started_at, 4),
             "block_s": BLOCK_S[self._role],
         }
         self._asked += 1
@@ -370,9 +373,9 @@ class ChainProbe:
         result = data.get("result")
         if not isinstance(result, dict):
             return {"healthy": True, "syncing": False, "lag": 0.0}
-        lag = int(str(result.get("highestBlock", "0x0")), 16) - int(
-            str(result.get("currentBlock", "0x0")), 16
-        )
+        highest_block = int(str(result.get("highestBlock", "0x0")), 16)
+        current_block = int(str(result.get("currentBlock", "0x0")), 16)
+        lag = highest_block - current_block
         return {"healthy": False, "syncing": True, "lag": float(lag)}
 
     def _tron(self) -> Mapping[str, Any]:
@@ -393,13 +396,13 @@ class ChainProbe:
 BLOCK_S = {name: profile.block_interval for name, profile in PROFILES.items() if profile.block_interval}
 _HEIGHT = {"solana": "getSlot", "ethereum": "eth_blockNumber"}
 TRON_BEHIND = 20
-"""Blocks behind which a Tron node counts as syncing: about the distance to the solid block (parameters.md H)."""
+"""A Tron node further behind counts as syncing. This is about the distance to the solidified block."""
 
 
 def probe_omni(ping: Callable[[], object]) -> Mapping[str, Any]:
-    """Whether Omni is reached; `ping` is one cheap call to it."""
+    """Check that Omni is reachable. `ping` makes one cheap call to it."""
     try:
         ping()
-    except Exception as error:  # whatever it is, Omni was not reached
+    except Exception as error:  # any error counts as unreachable
         raise Silent(f"{type(error).__name__}: {error}"[:200]) from None
     return {"reachable": True}

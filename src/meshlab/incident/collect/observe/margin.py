@@ -1,4 +1,4 @@
-"""How near it was: for how long was each raft group one more failure away from losing its quorum?"""
+"""Measure how close each Raft group came to losing quorum, and for how long."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _AWAY = frozenset({State.DOWN, State.UNREACHABLE, State.BOOTING})
 
 @dataclass(frozen=True)
 class Margin:
-    """Seconds in which a raft group could lose `spare` more voters; below zero: it had lost its quorum."""
+    """The periods in which a Raft group could lose `spare` more voters. Negative means quorum was lost."""
 
     group: str
     spare: int
@@ -23,36 +23,49 @@ class Margin:
 
 
 def margins(topology: Topology, timeline: Timeline) -> tuple[Margin, ...]:
-    """Gives, for each raft group, the time spent at each number of voters that could still be lost.
+    """Return the time each Raft group spent at each number of spare voters.
 
-    Voters are counted by what members say (`observed.SPARE`), and by their machines where none was asked.
+    Use the members' reports (`timeline_builder.SPARE`), or machine states if no member was probed.
     """
-    found: list[Margin] = []
+    results: list[Margin] = []
     for group in topology.raft_groups:
-        times: dict[int, list[tuple[float, float]]] = {}
+        periods_by_spare: dict[int, list[tuple[float, float]]] = {}
         for start, end, spare in _by_members(group, timeline) or _by_machines(group, timeline):
-            stretches = times.setdefault(spare, [])
-            if stretches and stretches[-1][1] == start:
-                stretches[-1] = (stretches[-1][0], end)
+            periods = periods_by_spare.setdefault(spare, [])
+            if periods and periods[-1][1] == start:
+                periods[-1] = (periods[-1][0], end)
             else:
-                stretches.append((start, end))
-        found += [
-            Margin(group.name, spare, sum(b - a for a, b in stretches), tuple(stretches))
-            for spare, stretches in sorted(times.items())
+                periods.append((start, end))
+        results += [
+            Margin(group.name, spare, sum(b - a for a, b in periods), tuple(periods))
+            for spare, periods in sorted(periods_by_spare.items())
         ]
-    return tuple(found)
+    return tuple(results)
 
 
 def _by_members(group: RaftGroup, timeline: Timeline) -> list[tuple[float, float, int]]:
-    for one in timeline.series:
-        if (one.component, one.quantity) == (group.name, SPARE):
-            return list(zip(one.times, (*one.times[1:], timeline.horizon), map(int, one.values), strict=True))
+    for series in timeline.series:
+        if (series.component, series.quantity) == (group.name, SPARE):
+            return list(
+                zip(series.times, (*series.times[1:], timeline.horizon), map(int, series.values), strict=True)
+            )
     return []
 
 
 def _by_machines(group: RaftGroup, timeline: Timeline) -> Iterator[tuple[float, float, int]]:
-    lanes = [timeline.of(voter) for voter in group.voters]
-    cuts = sorted({0.0, timeline.horizon, *(t for lane in lanes for i in lane for t in (i.start, i.end))})
-    for start, end in pairwise(cuts):
+    histories = [timeline.of(voter) for voter in group.voters]
+    boundaries = sorted(
+        {
+            0.0,
+            timeline.horizon,
+            *(
+                time
+                for history in histories
+                for interval in history
+                for time in (interval.start, interval.end)
+            ),
+        }
+    )
+    for start, end in pairwise(boundaries):
         lost = sum(timeline.state_at(voter, (start + end) / 2) in _AWAY for voter in group.voters)
         yield start, end, len(group.voters) - lost - group.quorum

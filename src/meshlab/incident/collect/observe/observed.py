@@ -1,4 +1,4 @@
-"""From samples to the observed Timeline: a pure function, so that a watch can be judged again at any time."""
+"""Build the observed Timeline from samples. This is pure, so a recorded watch can be re-evaluated."""
 
 from __future__ import annotations
 
@@ -28,28 +28,28 @@ V = TypeVar("V")
 UNHEARD_S = 20.0
 """Seconds without a reply after which a running control-plane node counts as a symptom."""
 LAG, SPARE = "lag", "spare voters"
-"""Quantities that others go by: how far a chain node is behind, how many more voters a group may lose."""
+"""Series names used by other modules: a blockchain node's lag, and the voters a Raft group can still lose."""
 
 
 def observed(samples: Samples, topology: Topology) -> Timeline:
-    """Gives what was seen as a Timeline: states with evidence and uncertainty, elections, measured series.
+    """Build a Timeline of states, events and measured series, with evidence and uncertainty.
 
-    Each change of state lies midway between the two answers that show it; the interval's `uncertainty` is half
-    of the gap between them. Where nothing could be seen there is no interval: a machine that is silent is
-    `unreachable`, but a Vault pod that is asked through an API that is away is simply not known.
+    A state change is placed midway between the two samples around it. Its `uncertainty` is half their gap.
+    Periods that could not be observed have no interval. For example, an unresponsive machine is `unreachable`,
+    but a Vault pod behind an unavailable API has no state.
     """
     samples, end = credible(samples, topology), samples.horizon
-    stale = 4 * samples.interval + 2.5  # a question may wait its own time-out before the next is asked
-    view = _View(samples, topology, end, stale)
-    intervals = [*view.singles(), *view.groups()]
+    max_gap_s = 4 * samples.interval + 2.5  # allows for a probe timing out before the next starts
+    builder = _View(samples, topology, end, max_gap_s)
+    intervals = [*builder.singles(), *builder.groups()]
     return Timeline(
         origin="observed",
         horizon=end,
         intervals=tuple(intervals),
-        events=tuple(Changes(samples, topology, view.member_names, view.silent_at).events()),
-        series=(*view.series(), *view.spare()),
+        events=tuple(Changes(samples, topology, builder.member_names, builder.silent_at).events()),
+        series=(*builder.series(), *builder.spare()),
         epoch=samples.epoch,
-        parts=tuple(view.parts()),
+        parts=tuple(builder.parts()),
         notes=(
             f"probed every {samples.interval:g} s; a change is placed midway between the two probes around it",
             *busy(samples),
@@ -58,23 +58,27 @@ def observed(samples: Samples, topology: Topology) -> Timeline:
 
 
 def initial_leaders(timeline: Timeline) -> dict[str, str]:
-    """Gives who led each raft group when the watch began: {"etcd": "master-1", "vault": "master-2"}."""
-    return {e.component: e.text.split()[0] for e in reversed(timeline.events) if e.kind == "leader"}
+    """Return the initial leader of each Raft group, such as {"etcd": "master-1", "vault": "master-2"}."""
+    return {
+        event.component: event.text.split()[0]
+        for event in reversed(timeline.events)
+        if event.kind == "leader"
+    }
 
 
 def sealed_at_the_end(timeline: Timeline) -> tuple[str, ...]:
-    """Gives the machines whose pod of Vault was sealed when it was last heard of."""
+    """Return the machines whose Vault pod was sealed at its last response."""
     return so_at_the_end(timeline, "seal", "unseal")
 
 
 def away_at_the_end(timeline: Timeline, service: str) -> tuple[str, ...]:
-    """Gives the machines that last said that their `service` (etcd, kubelet) is away."""
+    """Return the machines that last reported `service` (etcd or kubelet) as down."""
     return so_at_the_end(timeline, f"{service}-away", f"{service}-back")
 
 
 def so_at_the_end(timeline: Timeline, begins: str, ends: str) -> tuple[str, ...]:
-    """Gives the components whose last event of two kinds is of the first."""
-    last = {e.component: e.kind for e in timeline.events if e.kind in (begins, ends)}
+    """Return the components with a `start_kind` event and no later `end_kind` event."""
+    last = {event.component: event.kind for event in timeline.events if event.kind in (begins, ends)}
     return tuple(sorted(name for name, kind in last.items() if kind == begins))
 
 
@@ -82,24 +86,24 @@ _BUSY = "the observing machine was busy"
 
 
 def about_the_observer(timeline: Timeline) -> tuple[str, ...]:
-    """Gives the notes that say that the observing machine was too busy to be on time."""
+    """Return the timeline's notes about overload of the observing machine."""
     return tuple(note for note in timeline.notes if note.startswith(_BUSY))
 
 
 def busy(samples: Samples) -> tuple[str, ...]:
-    """Gives what to say where the observing machine was too busy to be on time."""
-    own = [sample for found in samples.of("observer").values() for sample in found]
-    if not own:
+    """Return a note if the observing machine was overloaded during the watch."""
+    overload_samples = [sample for history in samples.of("observer").values() for sample in history]
+    if not overload_samples:
         return ()
-    late = max(map(readings.own_delay, own))
-    load = max(float(sample.answer.get("load", 0.0)) for sample in own)
-    cores = max(int(sample.answer.get("cores", 1)) for sample in own)
-    itself = f", and it was up to {late:.2g} s late itself" if late else ""
-    return (f"{_BUSY}: a load of {load:g} on {cores} CPUs{itself}; this may have delayed the probes",)
+    max_delay_s = max(map(readings.own_delay, overload_samples))
+    load = max(float(sample.answer.get("load", 0.0)) for sample in overload_samples)
+    cores = max(int(sample.answer.get("cores", 1)) for sample in overload_samples)
+    delay_text = f", and it was up to {max_delay_s:.2g} s late itself" if max_delay_s else ""
+    return (f"{_BUSY}: a load of {load:g} on {cores} CPUs{delay_text}; this may have delayed the probes",)
 
 
 class _View:
-    """One pass over the samples of a watch."""
+    """Derive intervals and series from the samples of one watch."""
 
     def __init__(self, samples: Samples, topology: Topology, end: float, stale: float) -> None:
         self.samples = samples
@@ -107,75 +111,81 @@ class _View:
         self.end = end
         self.stale = stale
         self.machines = {
-            name: self._pieces(readings.machine_marks(asked)) for name, asked in samples.of("machine").items()
+            name: self._pieces(readings.machine_marks(history))
+            for name, history in samples.of("machine").items()
         }
-        heard = [sample.got for sample in samples.of_etcd_leaders()]
+        leader_times = [sample.got for sample in samples.of_etcd_leaders()]
         self.member_names = {
             str(sample.answer["member_id"]): name
-            for name, asked in samples.of("etcd").items()
-            for sample in asked
+            for name, history in samples.of("etcd").items()
+            for sample in history
             if sample.answered and sample.answer.get("member_id")
         }
-        count = partial(strangers, names=self.member_names, topology=topology)
-        grown = {name: readings.growth(asked) for name, asked in samples.of("etcd").items()}
+        count_unknown = partial(strangers, names=self.member_names, topology=topology)
+        growth_times = {name: readings.growth(history) for name, history in samples.of("etcd").items()}
         self.answers = {
-            name: readings.etcd_marks(asked, heard, _others(grown, name), count)
-            for name, asked in samples.of("etcd").items()
+            name: readings.etcd_marks(history, leader_times, _others(growth_times, name), count_unknown)
+            for name, history in samples.of("etcd").items()
         }
         self.members = {name: self._pieces(marks) for name, marks in self.answers.items()}
         self.pods = {
-            name: self._pieces(readings.vault_marks(asked)) for name, asked in samples.of("vault").items()
+            name: self._pieces(readings.vault_marks(history)) for name, history in samples.of("vault").items()
         }
 
     def _pieces(self, marks: Sequence[Mark[V]]) -> list[Piece[V]]:
         return pieces(marks, stale=self.stale, end=self.end)
 
     def singles(self) -> Iterator[Interval]:
-        """Things that one probe judges by itself."""
-        patience = min(readings.PATIENCE_S, self.samples.interval)
-        busy = self.samples.of("observer").get("observer", [])
-        for name, found in self.machines.items():
-            yield from self._intervals(name, found)
+        """Yield the intervals of components whose state comes from a single probe."""
+        slow_write_s = min(readings.PATIENCE_S, self.samples.interval)
+        overload_samples = self.samples.of("observer").get("observer", [])
+        for name, segments in self.machines.items():
+            yield from self._intervals(name, segments)
         readers = (
-            ("kubernetes-api", partial(readings.write_marks, patience_s=patience, busy=busy)),
+            ("kubernetes-api", partial(readings.write_marks, patience_s=slow_write_s, busy=overload_samples)),
             ("chain", readings.chain_marks),
             ("management", readings.management_marks),
         )
-        for kind, marks in readers:
-            for name, asked in self.samples.of(kind).items():
-                yield from self._intervals(name, self._pieces(marks(asked)))
+        for kind, build_marks in readers:
+            for name, history in self.samples.of(kind).items():
+                yield from self._intervals(name, self._pieces(build_marks(history)))
 
     def groups(self) -> Iterator[Interval]:
-        """Things that several probes judge together."""
+        """Yield the intervals of etcd, Vault and the mesh, which combine several probes."""
         group = self._group("etcd")
         if self.members and group:
-            found = fuse(self.members, lambda _, seen: judge_etcd(group, seen, self.member_names))
-            yield from self._intervals("etcd", without_blips(found, self.samples.interval / 2))
+            segments = fuse(self.members, lambda _, reports: judge_etcd(group, reports, self.member_names))
+            yield from self._intervals("etcd", without_blips(segments, self.samples.interval / 2))
         vault = self._group("vault")
         if self.pods and vault:
-            found = fuse(self.pods, lambda _, seen: judge_vault(vault, seen))
-            yield from self._intervals("vault", without_blips(found, self.samples.interval / 2))
-        asked_mesh = self.samples.of("mesh")
-        if asked_mesh:
-            views = {name: self._pieces(readings.mesh_marks(asked)) for name, asked in asked_mesh.items()}
-            found = fuse(
-                views, lambda time, seen: judge_mesh(self.topology, seen, frozenset(self.silent_at(time)))
+            segments = fuse(self.pods, lambda _, reports: judge_vault(vault, reports))
+            yield from self._intervals("vault", without_blips(segments, self.samples.interval / 2))
+        mesh_samples = self.samples.of("mesh")
+        if mesh_samples:
+            views = {
+                name: self._pieces(readings.mesh_marks(history)) for name, history in mesh_samples.items()
+            }
+            segments = fuse(
+                views,
+                lambda time, reports: judge_mesh(self.topology, reports, frozenset(self.silent_at(time))),
             )
-            yield from self._intervals("mesh", without_blips(found, self.samples.interval / 2))
+            yield from self._intervals("mesh", without_blips(segments, self.samples.interval / 2))
 
     def parts(self) -> Iterator[Interval]:
-        """Single members, servers and tunnels."""
-        silences = {
-            name: [(one.start, one.end) for one in found if one.value is State.UNREACHABLE]
-            for name, found in self.machines.items()
+        """Yield the intervals of individual members, servers and tunnels."""
+        outages = {
+            name: [(segment.start, segment.end) for segment in segments if segment.value is State.UNREACHABLE]
+            for name, segments in self.machines.items()
         }
 
-        def silent(name: str, time: float) -> bool:
-            return any(start <= time < end for start, end in silences.get(name, ()))
+        def unresponsive(name: str, time: float) -> bool:
+            return any(start <= time < end for start, end in outages.get(name, ()))
 
         seen: set[str] = set()
-        for part, marks in part_marks(self.samples, self.topology, self.answers, self.member_names, silent):
-            if part.name not in seen:  # two chains on one machine tell of the same way
+        for part, marks in part_marks(
+            self.samples, self.topology, self.answers, self.member_names, unresponsive
+        ):
+            if part.name not in seen:  # two chains on one machine measure the same network path
                 seen.add(part.name)
                 yield from self._intervals(part.name, self._pieces(marks))
 
@@ -183,51 +193,56 @@ class _View:
         return next((group for group in self.topology.raft_groups if group.name == name), None)
 
     def silent_at(self, time: float) -> Iterator[str]:
-        for name, found in self.machines.items():
-            piece = at(found, time)
-            if piece is None or piece.value in (State.UNREACHABLE, State.BOOTING, State.DOWN):
+        for name, segments in self.machines.items():
+            segment = at(segments, time)
+            if segment is None or segment.value in (State.UNREACHABLE, State.BOOTING, State.DOWN):
                 yield name
 
     def _intervals(self, component: str, found: Iterable[Piece[State]]) -> Iterator[Interval]:
-        kept = [
-            piece for piece in found if piece.start < self.end
-        ]  # answers may come after the watch has ended
-        for piece, after in zip_longest(kept, kept[1:]):
+        # Responses can arrive after the watch has ended.
+        visible = [segment for segment in found if segment.start < self.end]
+        for segment, following in zip_longest(visible, visible[1:]):
             yield Interval(
                 component,
-                piece.value,
-                piece.start,
-                min(piece.end, self.end),
-                piece.why,
-                tuple(self.samples.evidence(sample) for sample in piece.samples if sample.line),
-                piece.uncertainty,
-                after.uncertainty if after and after.start == piece.end else self.unheard(piece),
+                segment.value,
+                segment.start,
+                min(segment.end, self.end),
+                segment.why,
+                tuple(self.samples.evidence(sample) for sample in segment.samples if sample.line),
+                segment.uncertainty,
+                following.uncertainty
+                if following and following.start == segment.end
+                else self.unheard(segment),
             )
 
     def unheard(self, piece: Piece[State]) -> float:
-        """Gives how little is known of an end after which nothing was seen; the watch's own is exact."""
+        """Return the uncertainty of a segment's end when no segment follows. The end of the watch is exact."""
         return 0.0 if piece.end >= self.end else self.stale / 2
 
     def spare(self) -> Iterator[Series]:
-        """How many more voters each raft group may lose, from each instant on."""
+        """Yield a series of the voters that each Raft group can still lose."""
         etcd = self._group("etcd")
         vault = self._group("vault")
         if etcd and self.members:
-            lists = [(sample.got, names) for sample, names in listed(self.samples, self.member_names)]
+            voter_lists = [(sample.got, names) for sample, names in listed(self.samples, self.member_names)]
 
-            def voters(time: float) -> Collection[str]:
-                return next((names for at, names in reversed(lists) if at <= time), etcd.voters)
+            def get_voters(time: float) -> Collection[str]:
+                return next(
+                    (names for listed_at, names in reversed(voter_lists) if listed_at <= time), etcd.voters
+                )
 
-            def spare(time: float, seen: EtcdSeen, silent: Collection[str]) -> int:
-                """A voter without a machine counts for the quorum, and is taken to be away."""
-                nameless = (one for one in voters(time) if one not in self.topology)
-                dead = strangers(nameless, self.member_names, self.topology)
-                return spare_of_etcd(voters(time), seen, silent) - dead
+            def count_spare(time: float, seen: EtcdSeen, silent: Collection[str]) -> int:
+                """Count spare voters. A voter without a machine raises the quorum and is assumed down."""
+                unrecognized = (voter for voter in get_voters(time) if voter not in self.topology)
+                unknown_count = strangers(unrecognized, self.member_names, self.topology)
+                return spare_of_etcd(get_voters(time), seen, silent) - unknown_count
 
-            yield from self._spare("etcd", self.members, spare, lists)
+            yield from self._spare("etcd", self.members, count_spare, voter_lists)
         if vault and self.pods:
             yield from self._spare(
-                "vault", self.pods, lambda _, seen, silent: spare_of_vault(vault.voters, seen, silent)
+                "vault",
+                self.pods,
+                lambda _, reports, unresponsive: spare_of_vault(vault.voters, reports, unresponsive),
             )
 
     def _spare(
@@ -237,39 +252,51 @@ class _View:
         count: Callable[[float, Mapping[str, Piece[V] | None], Collection[str]], int],
         lists: Iterable[tuple[float, object]] = (),
     ) -> Iterator[Series]:
-        everything: tuple[Sequence[Piece[Any]], ...] = (*members.values(), *self.machines.values())
-        cuts = {
+        histories: tuple[Sequence[Piece[Any]], ...] = (*members.values(), *self.machines.values())
+        boundaries = {
             0.0,
             self.end,
-            *(time for found in everything for one in found for time in (one.start, one.end)),
+            *(
+                time
+                for segments in histories
+                for segment in segments
+                for time in (segment.start, segment.end)
+            ),
         }
-        found: list[Piece[int]] = []
-        for start, end in pairwise(sorted(cuts | {time for time, _ in lists if time < self.end})):
+        segments: list[Piece[int]] = []
+        for start, end in pairwise(sorted(boundaries | {time for time, _ in lists if time < self.end})):
             middle = (start + end) / 2
-            seen = {name: at(own, middle) for name, own in members.items()}
-            silent = [name for name in self.silent_at(middle) if at(self.machines[name], middle)]
-            spare = count(middle, seen, silent)
-            if found and found[-1].value == spare:
-                found[-1] = replace(found[-1], end=end)
+            reports = {name: at(history, middle) for name, history in members.items()}
+            unresponsive = [name for name in self.silent_at(middle) if at(self.machines[name], middle)]
+            spare = count(middle, reports, unresponsive)
+            if segments and segments[-1].value == spare:
+                segments[-1] = replace(segments[-1], end=end)
             else:
-                newest = sorted(filter(None, seen.values()), key=lambda piece: piece.start)[-1:]
-                found.append(Piece(start, end, spare, 0.0, tuple(piece.samples[0] for piece in newest)))
-        points = [(one.start, one.value, one.samples) for one in without_blips(found, self.samples.interval)]
+                newest = sorted(filter(None, reports.values()), key=lambda segment: segment.start)[-1:]
+                segments.append(
+                    Piece(start, end, spare, 0.0, tuple(segment.samples[0] for segment in newest))
+                )
+        points = [
+            (segment.start, segment.value, segment.samples)
+            for segment in without_blips(segments, self.samples.interval)
+        ]
         yield from self._series(group, SPARE, "", points)
 
     def series(self) -> Iterator[Series]:
-        for name, asked in self.samples.of("kubernetes-api").items():
-            waits = [(s.sent, s.latency, (s,)) for s in asked if s.answered]
+        for name, history in self.samples.of("kubernetes-api").items():
+            waits = [(sample.sent, sample.latency, (sample,)) for sample in history if sample.answered]
             yield from self._series(name, "write latency", "s", waits)
-        for name, asked in self.samples.of("chain").items():
+        for name, history in self.samples.of("chain").items():
             lags = [
-                (s.got, s.answer["lag"], (s,))
-                for s in asked
-                if s.answered and s.answer.get("lag") is not None
+                (sample.got, sample.answer["lag"], (sample,))
+                for sample in history
+                if sample.answered and sample.answer.get("lag") is not None
             ]
             yield from self._series(name, LAG, "blocks", lags)
-        for name, asked in self.samples.of("etcd").items():
-            terms = [(s.got, s.answer.get("term", 0), (s,)) for s in asked if s.answered]
+        for name, history in self.samples.of("etcd").items():
+            terms = [
+                (sample.got, sample.answer.get("term", 0), (sample,)) for sample in history if sample.answered
+            ]
             yield from self._series(name, "raft term", "", terms)
 
     def _series(
@@ -279,13 +306,15 @@ class _View:
         unit: str,
         points: Sequence[tuple[float, float, Sequence[Sample]]],
     ) -> Iterator[Series]:
-        """Gives a series of time, value and the sample that shows it, if there is one."""
+        """Yield a series from (time, value, supporting samples) points, unless there are none."""
         if points:
-            times, values, shown = zip(*points, strict=True)
-            lines = tuple(self.samples.evidence(one[0]) if one else "" for one in shown)
+            times, values, supporting_samples = zip(*points, strict=True)
+            lines = tuple(
+                self.samples.evidence(samples[0]) if samples else "" for samples in supporting_samples
+            )
             yield Series(component, quantity, unit, times, tuple(map(float, values)), lines)
 
 
 def _others(times: Mapping[str, Sequence[float]], name: str) -> list[float]:
-    """Gives the times of all but one, sorted."""
-    return sorted(time for other, own in times.items() if other != name for time in own)
+    """Return the sorted times of all members except `name`."""
+    return sorted(time for other, member_times in times.items() if other != name for time in member_times)

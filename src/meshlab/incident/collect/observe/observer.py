@@ -1,4 +1,4 @@
-"""Observer: one poller per probe, each in a thread, so that a silent thing costs its own poller only."""
+"""Poll probes and record their samples. Each probe has its own thread, so a hung target delays no other."""
 
 from __future__ import annotations
 
@@ -13,34 +13,33 @@ from meshlab.incident.collect.observe.probes import NoPath, Probe, Refused, Sile
 from meshlab.incident.collect.observe.samples import Outcome, Sample, SampleLog, Samples, read_samples
 
 Progress = Callable[[float, float, str], None]
-"""Called with (seconds watched, seconds to watch, what is silent now)."""
+"""Called with the elapsed seconds, the end time and the currently unresponsive probes."""
 
 
 SELDOM = {"disks": 4, "width": 3, "nodes": 3, "api-server": 2, "mesh": 2, "management": 2}
-"""Probes that are asked only once in so many intervals: they cost more, and others tell the time."""
+"""These probes run less often. They are more expensive, and other probes already time the changes."""
 BUSY_S = 0.1
-"""A machine that wakes a thread later than this is busy with something else."""
+"""A longer delay in waking a thread means that the observing machine is overloaded."""
 CROWDED_EVERY_S = 5.0
-"""So often it is written down that more wants to run on this machine than it has processors."""
+"""How often to record that the load average exceeds the CPU count."""
 
 
 class Observer:
-    """Watches a cluster: asks every probe each `interval_s` seconds and writes every answer down.
+    """Run every probe at a fixed interval and record each result.
 
-    Times are taken from the monotonic clock and tied to Unix time once, at the start, so that a step of the
-    wall clock cannot fold the history. A question that takes longer than the interval delays the next one of
-    that probe only.
+    Times come from the monotonic clock and are anchored to Unix time once, so a wall-clock step cannot
+    reorder samples. A slow request delays only its own probe.
 
     Parameters
     ----------
     probes
-        What to ask (`live_probes` makes them from a topology and its connections).
+        The probes to run, usually from `ObserverConnections.build_probes`.
     path
-        The JSONL file to write; it is begun anew.
+        The JSONL output file. An existing file is overwritten.
     interval_s
-        Seconds from one question to the next.
+        The time between runs of a probe.
     through_omni
-        Whether Omni passes the questions on: then its silence is not that of the cluster.
+        Whether Omni proxies the requests. If so, its outages are not attributed to the cluster.
 
     Examples
     --------
@@ -75,7 +74,7 @@ class Observer:
         self._zero = 0.0
 
     def start(self) -> None:
-        """Begins to ask; returns at once."""
+        """Start polling in the background."""
         if self._log is not None:
             raise RuntimeError("this observer was already started; create a new one")
         self._zero = time.monotonic()
@@ -95,20 +94,22 @@ class Observer:
             )
             self._threads.append(thread)
             thread.start()
-        own = threading.Thread(target=self._watch_itself, name="observe-observer", daemon=True)
-        self._threads.append(own)
-        own.start()
+        load_monitor = threading.Thread(target=self._watch_itself, name="observe-observer", daemon=True)
+        self._threads.append(load_monitor)
+        load_monitor.start()
 
     @property
     def now(self) -> float:
-        """Seconds since the observer's zero."""
+        """Seconds since the observer started."""
         return time.monotonic() - self._zero
 
     @property
     def silent(self) -> tuple[str, ...]:
-        """What does not answer just now, as ``kind of component``."""
+        """The probes that currently get no response, as ``kind of component``."""
         return tuple(
-            f"{kind} of {component}" for (kind, component), quiet in sorted(self._silent.items()) if quiet
+            f"{kind} of {component}"
+            for (kind, component), unresponsive in sorted(self._silent.items())
+            if unresponsive
         )
 
     def watch(
@@ -117,7 +118,7 @@ class Observer:
         progress: Progress | None = None,
         until: Callable[[], bool] | None = None,
     ) -> None:
-        """Lets it watch for so many seconds, or until `until` says that it is enough."""
+        """Block for `seconds`, or until `until` returns true, while polling continues."""
         end = self.now + seconds
         while (now := self.now) < end and not (until and until()):
             if progress:
@@ -127,7 +128,7 @@ class Observer:
             progress(self.now, end, ", ".join(self.silent))
 
     def stop(self, patience_s: float = 5.0) -> None:
-        """Stops asking and closes the file. Questions still open after `patience_s` are left unanswered."""
+        """Stop polling and close the file. Requests still pending after `timeout_s` are abandoned."""
         if self._log is None or self._stop.is_set():
             return
         ended = self.now
@@ -138,7 +139,7 @@ class Observer:
         self._log.close(ended)
 
     def samples(self) -> Samples:
-        """Gives what has been written so far."""
+        """Read the samples recorded so far."""
         return read_samples(self.path)
 
     def __enter__(self) -> Observer:
@@ -151,7 +152,7 @@ class Observer:
         self.stop()
 
     def _poll(self, probe: Probe, offset: float) -> None:
-        due = offset  # spread over the interval, so that they do not all ask at once
+        due = offset  # staggers the probes across the interval
         while not self._stop.wait(max(0.0, due - self.now)):
             sample = self._ask(probe)
             self._silent[probe.kind, probe.component] = sample.outcome == "silent"
@@ -159,25 +160,25 @@ class Observer:
                 return
             try:
                 self._log.append(sample)
-            except ValueError:  # closed: the watch ended while this question was open
+            except ValueError:  # the log was closed during this request
                 return
             due = max(due + self.interval_s * SELDOM.get(probe.kind, 1), self.now)
 
     def _watch_itself(self) -> None:
-        """Writes down when this machine was too busy to be on time: late answers may be its own doing then."""
+        """Record overload of the observing machine, which can explain slow responses."""
         due = self.now + BUSY_S
-        told = 0.0
+        last_report = 0.0
         cores = os.cpu_count() or 1
         while not self._stop.wait(max(0.0, due - self.now)):
-            late = self.now - due
+            delay_s = self.now - due
             load = os.getloadavg()[0]
-            crowded = load > cores and self.now - told >= CROWDED_EVERY_S
-            if (late > BUSY_S or crowded) and self._log is not None:
-                told = self.now
-                answer = {"late_s": round(late, 3), "load": round(load, 1), "cores": cores}
+            overloaded = load > cores and self.now - last_report >= CROWDED_EVERY_S
+            if (delay_s > BUSY_S or overloaded) and self._log is not None:
+                last_report = self.now
+                answer = {"late_s": round(delay_s, 3), "load": round(load, 1), "cores": cores}
                 try:
                     self._log.append(Sample("observer", "observer", due, self.now, "answered", answer))
-                except ValueError:  # closed: the watch ended meanwhile
+                except ValueError:  # the log was closed
                     return
             due = self.now + BUSY_S
 
@@ -194,6 +195,6 @@ class Observer:
             outcome, error = "no-path", str(reason)
         except Refused as reason:
             outcome, error, answer = "refused", str(reason), reason.answer
-        except Exception as reason:  # a probe's own fault must not end the watch: it is written down
+        except Exception as reason:  # a bug in a probe must not stop the watch
             outcome, error = "refused", f"{type(reason).__name__}: {reason}"
         return Sample(probe.kind, probe.component, sent, self.now, outcome, answer, error)

@@ -1,4 +1,4 @@
-"""What answers say of single parts (`simulate.run.parts`): which member, which server, which pair."""
+"""Derive the states of individual parts (`simulate.run.parts`), such as members, servers and tunnels."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from meshlab.simulate.run.parts import SLOW_S, Part
 Told = Iterator[tuple[Part, list[Mark[State]]]]
 
 WAITED_S = 1.8
-"""A question that fails sooner was refused; one that hangs is given up after two seconds at the earliest."""
+"""A request that fails sooner was refused, because the shortest probe timeout is two seconds."""
 TOGETHER = 5
-"""So many answers in a row are all late on a way that is slow; on a busy machine single ones are."""
+"""Consecutive slow responses that indicate a slow path. A busy machine causes only isolated ones."""
 AGAIN = 3
-"""So many large questions in a row are lost on a narrow way; on one that loses packets of any size single ones are."""
+"""Consecutive lost large requests that indicate a low MTU. Random packet loss causes only isolated ones."""
 _PODS = {"sealed": State.SEALED, "fresh": State.SEALED, "gone": State.DOWN, "silent": State.UNREACHABLE}
 
 
@@ -32,20 +32,20 @@ def part_marks(
     names: Mapping[str, str],
     silent: Callable[[str, float], bool],
 ) -> Told:
-    """Gives what was seen of each part. Nothing is of the parts of a machine that is silent itself.
+    """Yield each part with its observed states. Parts of an unresponsive machine have an unknown state.
 
     Parameters
     ----------
     members
-        What each member of etcd answered.
-    names
-        The machine of each member, by its id.
-    silent
-        Says whether a machine gave no answer at an instant.
+        The status reports of each etcd member.
+    member_names
+        Machine names by etcd member ID.
+    is_unresponsive
+        Returns whether a machine was unresponsive at a time.
     """
-    of_machines = (*_members(members), *_servers(samples), *_machines(samples), *_ways(samples, topology))
+    machine_parts = (*_members(members), *_servers(samples), *_machines(samples), *_ways(samples, topology))
     for part, marks in (
-        *of_machines,
+        *machine_parts,
         *disks_of(samples, topology),
         *widths(samples),
         *_tunnels(samples, topology),
@@ -56,18 +56,24 @@ def part_marks(
 
 
 def _unless_silent(mark: Mark[State], part: Part, silent: Callable[[str, float], bool]) -> Mark[State]:
-    moments = (mark.sample.sent, mark.sample.got)
-    gone = any(silent(name, time) for name in part.machines for time in moments)
-    return replace(mark, value=None) if gone else mark
+    times = (mark.sample.sent, mark.sample.got)
+    unresponsive = any(silent(name, time) for name in part.machines for time in times)
+    return replace(mark, value=None) if unresponsive else mark
 
 
 def _said(told: Iterable[tuple[Sample, State, str]]) -> list[Mark[State]]:
-    return [Mark(one.sent, one.got, state, one, "" if state is State.UP else why) for one, state, why in told]
+    return [
+        Mark(sample.sent, sample.got, state, sample, "" if state is State.UP else reason)
+        for sample, state, reason in told
+    ]
 
 
 def _members(members: Mapping[str, Sequence[Mark[readings.EtcdAnswer]]]) -> Told:
     for name, marks in members.items():
-        yield Part.of("etcd", name), [Mark(m.first, m.last, _member(m), m.sample, m.why) for m in marks]
+        yield (
+            Part.of("etcd", name),
+            [Mark(mark.first, mark.last, _member(mark), mark.sample, mark.why) for mark in marks],
+        )
 
 
 def _member(mark: Mark[readings.EtcdAnswer]) -> State | None:
@@ -81,13 +87,16 @@ def _member(mark: Mark[readings.EtcdAnswer]) -> State | None:
 
 
 def _servers(samples: Samples) -> Told:
-    for name, asked in samples.of("vault").items():
-        marks = readings.vault_marks(asked)
-        states = (_PODS.get(one.value, State.UP) if one.value else None for one in marks)
-        both = zip(marks, states, strict=True)
-        yield Part.of("vault", name), [Mark(m.first, m.last, state, m.sample, m.why) for m, state in both]
-    for name, asked in samples.of("api-server").items():
-        yield Part.of("api", name), answered_marks(asked, _server)
+    for name, history in samples.of("vault").items():
+        marks = readings.vault_marks(history)
+        states = (_PODS.get(mark.value, State.UP) if mark.value else None for mark in marks)
+        pairs = zip(marks, states, strict=True)
+        yield (
+            Part.of("vault", name),
+            [Mark(mark.first, mark.last, state, mark.sample, mark.why) for mark, state in pairs],
+        )
+    for name, history in samples.of("api-server").items():
+        yield Part.of("api", name), answered_marks(history, _server)
 
 
 def _server(sample: Sample) -> tuple[State | None, str]:
@@ -97,15 +106,21 @@ def _server(sample: Sample) -> tuple[State | None, str]:
 
 
 def _machines(samples: Samples) -> Told:
-    for name, asked in samples.of("machine").items():
-        heard = [one for one in asked if one.answered]
-        running = (one for one in heard if one.answer.get("stage") == "running")
-        away = ((one, "kubelet" in readings.services_away(one)) for one in running)
-        yield Part.of("kubelet", name), _said((one, _unless(gone), "reported by Talos") for one, gone in away)
-        told = [one for one in heard if one.answer.get("boot_id")]
-        first = told[0].answer["boot_id"] if told else ""
-        boots = ((one, _unless(one.answer["boot_id"] != first, State.BOOTING)) for one in told)
-        yield Part.of("boot", name), _said((one, state, "its boot ID changed") for one, state in boots)
+    for name, history in samples.of("machine").items():
+        answered = [sample for sample in history if sample.answered]
+        running = (sample for sample in answered if sample.answer.get("stage") == "running")
+        kubelet_reports = ((sample, "kubelet" in readings.services_away(sample)) for sample in running)
+        yield (
+            Part.of("kubelet", name),
+            _said((sample, _unless(is_down), "reported by Talos") for sample, is_down in kubelet_reports),
+        )
+        with_boot_id = [sample for sample in answered if sample.answer.get("boot_id")]
+        first_boot_id = with_boot_id[0].answer["boot_id"] if with_boot_id else ""
+        boots = (
+            (sample, _unless(sample.answer["boot_id"] != first_boot_id, State.BOOTING))
+            for sample in with_boot_id
+        )
+        yield Part.of("boot", name), _said((sample, state, "its boot ID changed") for sample, state in boots)
 
 
 def _unless(amiss: bool, state: State = State.DOWN) -> State:
@@ -113,117 +128,144 @@ def _unless(amiss: bool, state: State = State.DOWN) -> State:
 
 
 def _lists(samples: Samples, names: Mapping[str, str]) -> Told:
-    """Gives how each member stands in the lists of those who lead; each list holds until its leader's next."""
-    told: dict[str, list[tuple[Sample, State, str]]] = {name: [] for name in names.values()}
-    listed = None
-    for one in samples.of_etcd_leaders():
-        listed = one if "voters" in one.answer else listed
-        if listed is not None and listed.component == one.component:
+    """Yield each member's role in the leader's member list. A list stays valid until that leader's next one."""
+    reports: dict[str, list[tuple[Sample, State, str]]] = {name: [] for name in names.values()}
+    latest_list = None
+    for sample in samples.of_etcd_leaders():
+        latest_list = sample if "voters" in sample.answer else latest_list
+        if latest_list is not None and latest_list.component == sample.component:
             voters, learners = (
-                {names.get(str(id)) for id in listed.answer.get(key, ())} for key in ("voters", "learners")
+                {names.get(str(id)) for id in latest_list.answer.get(key, ())}
+                for key in ("voters", "learners")
             )
-            for name, own in told.items():
-                state = State.UP if name in voters else State.SYNCING if name in learners else State.DOWN
-                why = "it is a learner" if name in learners else "the leader does not list it"
-                own.append((replace(one, line=listed.line), state, why))
-    for name, own in told.items():
-        yield Part.of("member", name), _said(own)
+            for name, member_reports in reports.items():
+                if name in voters:
+                    state = State.UP
+                elif name in learners:
+                    state = State.SYNCING
+                else:
+                    state = State.DOWN
+                reason = "it is a learner" if name in learners else "the leader does not list it"
+                member_reports.append((replace(sample, line=latest_list.line), state, reason))
+    for name, member_reports in reports.items():
+        yield Part.of("member", name), _said(member_reports)
 
 
 def _nodes(samples: Samples, topology: Topology) -> Told:
-    lists = [one for own in samples.of("nodes").values() for one in own if one.answered]
-    there = [{*map(str, one.answer.get("nodes", ()))} for one in lists]
+    node_lists = [sample for history in samples.of("nodes").values() for sample in history if sample.answered]
+    node_name_sets = [{*map(str, sample.answer.get("nodes", ()))} for sample in node_lists]
     known = {machine.name for machine in topology.machines}
-    # Where no Node has the name of a machine, they go by others.
-    for name in sorted(known) if any(known & names for names in there) else ():
-        states = (_unless(name not in names) for names in there)
-        why = "the API does not list it"
+    if not any(known & node_names for node_names in node_name_sets):
+        return  # this cluster does not name its Nodes after the machines
+    for name in sorted(known):
+        states = (_unless(name not in node_names) for node_names in node_name_sets)
+        reason = "the API does not list it"
         yield (
             Part.of("node", name),
-            _said((one, state, why) for one, state in zip(lists, states, strict=True)),
+            _said((sample, state, reason) for sample, state in zip(node_lists, states, strict=True)),
         )
 
 
 def _ways(samples: Samples, topology: Topology) -> Told:
-    """Gives which ways are slow: the pods of a machine answer later than they did, and than the API by itself does."""
+    """Detect slow paths: a machine's pods respond more slowly than at first, and API load does not explain it."""
     chains = samples.of("chain")
-    own = _own_waits(samples, topology)
-    for chain in (one for one in topology.workloads if one.machines):
-        asked = [one for one in chains.get(chain.name, ()) if one.answered and "waited_s" in one.answer]
-        runs = [asked[n : n + TOGETHER] for n in range(len(asked) - TOGETHER + 1)]
-        least = [min(float(one.answer["waited_s"]) for one in run) for run in runs]
-        usual = min(least[: 2 * TOGETHER], default=0.0)
-        told = []
-        for run, wait in zip(runs, least, strict=True):
-            meanwhile = own[bisect_left(own, (run[0].sent,)) : bisect_left(own, (run[-1].got,))]
-            busy = 3 * median(latency for _, latency in meanwhile) if meanwhile else 0.0
-            if wait < usual + 2 * SLOW_S or wait > usual + busy:
-                state = _unless(wait >= usual + 2 * SLOW_S, State.DEGRADED)
-                told.append((run[-1], state, "answers are late"))
-        connected = dropwhile(lambda one: one[1] is not State.UP, told)  # the first had to make connections
+    api_latencies = _own_waits(samples, topology)
+    for chain in (workload for workload in topology.workloads if workload.machines):
+        history = [
+            sample for sample in chains.get(chain.name, ()) if sample.answered and "waited_s" in sample.answer
+        ]
+        windows = [history[n : n + TOGETHER] for n in range(len(history) - TOGETHER + 1)]
+        min_latencies = [min(float(sample.answer["waited_s"]) for sample in window) for window in windows]
+        baseline_s = min(min_latencies[: 2 * TOGETHER], default=0.0)
+        reports = []
+        for window, latency_s in zip(windows, min_latencies, strict=True):
+            concurrent = api_latencies[
+                bisect_left(api_latencies, (window[0].sent,)) : bisect_left(api_latencies, (window[-1].got,))
+            ]
+            api_delay_s = 3 * median(latency for _, latency in concurrent) if concurrent else 0.0
+            if latency_s < baseline_s + 2 * SLOW_S or latency_s > baseline_s + api_delay_s:
+                state = _unless(latency_s >= baseline_s + 2 * SLOW_S, State.DEGRADED)
+                reports.append((window[-1], state, "answers are late"))
+        # The first requests are slow because they open connections.
+        connected = dropwhile(lambda report: report[1] is not State.UP, reports)
         yield Part.of("way", chain.machines[0]), _said(connected)
 
 
 def _own_waits(samples: Samples, topology: Topology) -> list[tuple[float, float]]:
-    """Gives when answers came that crossed no way to a worker, each with the seconds that it waited.
+    """Return the (response time, latency) of probes that stay within the control plane.
 
-    Through Omni no single API server is asked. Then it is Vault's pods on the masters, beyond the least that they take.
+    Individual API servers cannot be probed through Omni. In that case, use the latency of Vault pods on
+    control-plane nodes, less its minimum.
     """
-    if waits := sorted((one.got, one.latency) for one in samples.answers("api-server")):
-        return waits
+    if latencies := sorted((sample.got, sample.latency) for sample in samples.answers("api-server")):
+        return latencies
     vaults = samples.of("vault")
-    pods = [one for master in topology.control_plane for one in vaults.get(master.name, ()) if one.answered]
-    least = min((one.latency for one in pods), default=0.0)
-    return sorted((one.got, one.latency - least) for one in pods)
+    pods = [
+        sample
+        for machine in topology.control_plane
+        for sample in vaults.get(machine.name, ())
+        if sample.answered
+    ]
+    min_latency = min((sample.latency for sample in pods), default=0.0)
+    return sorted((sample.got, sample.latency - min_latency) for sample in pods)
 
 
 def widths(samples: Samples) -> Told:
-    """Gives where large questions are lost and small ones not: again and again, for once it may be chance."""
-    for name, asked in samples.of("width").items():
+    """Detect machines that repeatedly lose large requests while small ones succeed."""
+    for name, history in samples.of("width").items():
         marks: list[Mark[State]] = []
-        for large, some in groupby(asked, key=lambda one: one.answer.get("large")):
-            run = list(some)
+        for large, group in groupby(history, key=lambda sample: sample.answer.get("large")):
+            run = list(group)
             if large or (large is not None and len(run) >= AGAIN):
                 marks += _said(
-                    (one, _unless(not large), "small requests succeed, large ones fail") for one in run
+                    (sample, _unless(not large), "small requests succeed, large ones fail") for sample in run
                 )
             else:
-                marks += (Mark(one.sent, one.got, None, one) for one in run)
+                marks += (Mark(sample.sent, sample.got, None, sample) for sample in run)
         yield Part.of("width", name), marks
 
 
 def disks_of(samples: Samples, topology: Topology) -> Told:
-    """Gives which machine no longer lists a data disk that the design names; others may come and go."""
-    for name, asked in samples.of("disks").items():
+    """Detect data disks from the spec that a machine no longer lists. Other disks are ignored."""
+    for name, history in samples.of("disks").items():
         disks = topology.machine(name).disks if name in topology else ()
         planned = {disk.name for disk in disks if not disk.system}
-        had = set[str]()
-        told = []
-        for one in (one for one in asked if one.answered and one.answer.get("disks")):
-            now = planned.intersection(map(str, one.answer["disks"]))
-            if had := had | now:
-                told.append(
-                    (one, _unless(now != had), f"Talos no longer lists {', '.join(sorted(had - now))}")
+        seen = set[str]()
+        reports = []
+        for sample in (sample for sample in history if sample.answered and sample.answer.get("disks")):
+            present = planned.intersection(map(str, sample.answer["disks"]))
+            seen = seen | present
+            if seen:
+                reports.append(
+                    (
+                        sample,
+                        _unless(present != seen),
+                        f"Talos no longer lists {', '.join(sorted(seen - present))}",
+                    )
                 )
-        yield Part.of("disk", name), _said(told)
+        yield Part.of("disk", name), _said(reports)
 
 
 def _tunnels(samples: Samples, topology: Topology) -> Told:
-    """Gives which pair has no tunnel, by the word of either end."""
-    for pair, own in tunnels_down(samples, topology).items():
-        yield Part.of("tunnel", *pair), _said((one, _unless(down), "its peer is down") for one, down in own)
+    """Yield the state of each tunnel. It is down if either end reports it as down."""
+    for pair, reports in tunnels_down(samples, topology).items():
+        yield (
+            Part.of("tunnel", *pair),
+            _said((sample, _unless(down), "its peer is down") for sample, down in reports),
+        )
 
 
 def tunnels_down(
     samples: Samples, topology: Topology, silent: Callable[[float], Iterable[str]] = lambda _: ()
 ) -> dict[tuple[str, ...], list[tuple[Sample, bool]]]:
-    """Return for each pair of machines whether either end reports the tunnel as down, ignoring `silent` peers."""
+    """Return for each machine pair whether either end reports the tunnel as down. Ignore unresponsive peers."""
     down: dict[tuple[str, str], bool] = {}
-    found: dict[tuple[str, ...], list[tuple[Sample, bool]]] = {}
+    reports: dict[tuple[str, ...], list[tuple[Sample, bool]]] = {}
     for sample in samples.answers("mesh"):
+        machine = sample.component
         for peer, state in sample.answer.get("peers", {}).items():
-            if peer in topology and peer != (own := sample.component):
-                down[own, peer] = state == "down" and peer not in silent(sample.got)
-                either = down[own, peer] or down.get((peer, own), False)
-                found.setdefault(tuple(sorted((own, peer))), []).append((sample, either))
-    return found
+            if peer in topology and peer != machine:
+                down[machine, peer] = state == "down" and peer not in silent(sample.got)
+                either = down[machine, peer] or down.get((peer, machine), False)
+                reports.setdefault(tuple(sorted((machine, peer))), []).append((sample, either))
+    return reports

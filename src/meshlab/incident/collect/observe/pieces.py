@@ -1,4 +1,4 @@
-"""From marks (something was so, then) to pieces (so it was from here to there), with what is not known left out."""
+"""Merge marks (values seen by single probes) into segments of constant value, leaving gaps where unknown."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ W = TypeVar("W")
 
 @dataclass(frozen=True)
 class Mark(Generic[V]):
-    """From `first` to `last` (seconds) the value was seen to be `value`; None: nothing could be seen."""
+    """A value that one sample shows from `first` to `last`, in seconds. None means unknown."""
 
     first: float
     last: float
@@ -26,7 +26,7 @@ class Mark(Generic[V]):
 
 @dataclass(frozen=True)
 class Piece(Generic[V]):
-    """The value held from `start` to `end`; `uncertainty` is the half-width of where it started (and ended)."""
+    """A value that held from `start` to `end`. `uncertainty` is the error of `start`, in seconds either way."""
 
     start: float
     end: float
@@ -39,72 +39,71 @@ class Piece(Generic[V]):
 def answered_marks(
     samples: Sequence[Sample], value: Callable[[Sample], tuple[V | None, str]]
 ) -> list[Mark[V]]:
-    """Gives one mark for each sample: an answer holds from question to answer, silence from the question on.
+    """Return one mark per sample, spanning the time from request to response.
 
-    A silent question counts until one second before it was given up: something that comes back answers an open
-    question, save that a lost connection attempt is repeated only after a second (TCP's first retransmission).
-    A probe that found no path has no value.
+    An unanswered probe's mark ends one second before its timeout. A recovered target would answer the pending
+    request, but TCP first retransmits a lost connection attempt after one second. A "no-path" sample has no
+    value.
     """
     marks: list[Mark[V]] = []
     for sample in samples:
-        found, why = (None, "") if sample.outcome == "no-path" else value(sample)
+        state, reason = (None, "") if sample.outcome == "no-path" else value(sample)
         last = max(sample.sent, sample.got - 1.0) if sample.outcome == "silent" else sample.got
-        marks.append(Mark(sample.sent, last, found, sample, why))
+        marks.append(Mark(sample.sent, last, state, sample, reason))
     return marks
 
 
 def pieces(marks: Sequence[Mark[V]], *, stale: float, end: float) -> list[Piece[V]]:
-    """Gives the stretches of equal value; a change lies midway between the two marks that show it.
+    """Merge runs of equal marks into segments, placing each change midway between two marks.
 
-    Where two marks are more than `stale` seconds apart, or a mark says that nothing could be seen, the time
-    between is in no piece. The first mark is taken to hold from zero when it is within `stale` of it, the last
-    until `end` likewise.
+    Unknown values and gaps longer than `max_gap_s` produce no segment. The first segment extends to zero, and
+    the last to `end`, if they are within `max_gap_s` of those times.
     """
-    found: list[Piece[V]] = []
+    segments: list[Piece[V]] = []
     start = 0.0
     uncertainty = 0.0
-    held: list[Mark[V]] = []
+    run: list[Mark[V]] = []
 
     def close(at: float) -> None:
-        at = min(at, end)  # the last questions may be answered when the watch is over
-        if held and held[0].value is not None and at > start:
-            found.append(
+        at = min(at, end)  # the last responses may arrive after the watch ends
+        if run and run[0].value is not None and at > start:
+            segments.append(
                 Piece(
                     start,
                     at,
-                    held[0].value,
+                    run[0].value,
                     uncertainty,
-                    tuple(dict.fromkeys((held[0].sample, held[-1].sample))),
-                    held[0].why,
+                    tuple(dict.fromkeys((run[0].sample, run[-1].sample))),
+                    run[0].why,
                 )
             )
 
     for mark in marks:
-        if not held:
+        if not run:
             start = 0.0 if mark.first <= stale else mark.first
             uncertainty = 0.0
         else:
-            before = held[-1]
-            if mark.first - before.last > stale:  # nobody looked in between
-                close(min(before.last + stale / 2, mark.first))
+            previous = run[-1]
+            if mark.first - previous.last > stale:  # no samples in between
+                close(min(previous.last + stale / 2, mark.first))
                 start = mark.first
                 uncertainty = stale / 2
-                held = []
-            elif mark.value != before.value:
-                middle = max((before.last + mark.first) / 2, start)
+                run = []
+            elif mark.value != previous.value:
+                middle = max((previous.last + mark.first) / 2, start)
                 close(middle)
-                start, uncertainty, held = middle, max(0.0, (mark.first - before.last) / 2), []
-        held.append(mark)
-    if held:
-        close(end if end - held[-1].last <= stale else held[-1].last)
-    return found
+                start, uncertainty, run = middle, max(0.0, (mark.first - previous.last) / 2), []
+        run.append(mark)
+    if run:
+        close(end if end - run[-1].last <= stale else run[-1].last)
+    return segments
 
 
 def at(found: Sequence[Piece[V]], time: float) -> Piece[V] | None:
-    """Gives the piece that holds at an instant."""
-    for piece in found:
-        if piece.start <= time < piece.end:
-            return piece
+    """Return the segment that contains `time`, if any."""
+    for segment in found:
+        if segment.start <= time < segment.end:
+            return segment
     return None
 
 
@@ -112,48 +111,46 @@ def fuse(
     sources: Mapping[str, Sequence[Piece[V]]],
     judge: Callable[[float, Mapping[str, Piece[V] | None]], tuple[W | None, str]],
 ) -> list[Piece[W]]:
-    """Gives the pieces of a value judged from several sources, cut wherever any of them changes.
+    """Combine several sources into one list of segments, split wherever any source changes.
 
-    `judge` gets the middle of a stretch and what each source says then (None: nothing), and gives the value
-    with the reason, or None where it cannot tell. Another reason begins another piece: a second loss must not hide
-    behind the first.
+    `evaluate` receives a period's midpoint and each source's segment at that time, or None. It returns a value
+    (None if unknown) and a reason. A new reason starts a new segment, so that one failure cannot hide a second.
     """
     edges: dict[float, float] = {}
-    for found in sources.values():
-        for piece in found:
-            edges[piece.start] = max(edges.get(piece.start, 0.0), piece.uncertainty)
-            edges.setdefault(piece.end, 0.0)
-    cuts = sorted(edges)
+    for segments in sources.values():
+        for segment in segments:
+            edges[segment.start] = max(edges.get(segment.start, 0.0), segment.uncertainty)
+            edges.setdefault(segment.end, 0.0)
+    boundaries = sorted(edges)
     fused: list[Piece[W]] = []
-    for start, end in pairwise(cuts):
+    for start, end in pairwise(boundaries):
         middle = (start + end) / 2
-        seen = {name: at(found, middle) for name, found in sources.items()}
-        value, why = judge(middle, seen)
+        current = {name: at(segments, middle) for name, segments in sources.items()}
+        value, reason = judge(middle, current)
         if value is None:
             continue
-        changed = [piece for piece in seen.values() if piece and piece.start == start]
-        shown = changed or [piece for piece in seen.values() if piece]
-        evidence = tuple(dict.fromkeys(piece.samples[0] for piece in shown))
+        changed = [segment for segment in current.values() if segment and segment.start == start]
+        supporting = changed or [segment for segment in current.values() if segment]
+        evidence = tuple(dict.fromkeys(segment.samples[0] for segment in supporting))
         last = fused[-1] if fused else None
-        if last and (last.value, last.why, last.end) == (value, why, start):
+        if last and (last.value, last.why, last.end) == (value, reason, start):
             fused[-1] = replace(last, end=end)
         else:
-            fused.append(Piece(start, end, value, edges[start], evidence, why))
+            fused.append(Piece(start, end, value, edges[start], evidence, reason))
     return fused
 
 
 def without_blips(found: Iterable[Piece[V]], shorter_than: float) -> list[Piece[V]]:
-    """Gives the pieces with those left out that are shorter than the time in which they are known.
+    """Merge short or unchanged segments into the adjacent previous segment.
 
-    Two sources are asked at different instants; between the two, their answers can seem to disagree. A piece
-    no longer than that gap is closed by the piece before it.
+    Sources are probed at different times, so they can appear to disagree briefly.
     """
-    kept: list[Piece[V]] = []
-    for piece in found:
-        joined = bool(kept) and kept[-1].end == piece.start
-        same = joined and (kept[-1].value, kept[-1].why) == (piece.value, piece.why)
-        if same or (joined and piece.end - piece.start <= shorter_than):
-            kept[-1] = replace(kept[-1], end=piece.end)
+    merged: list[Piece[V]] = []
+    for segment in found:
+        adjacent = bool(merged) and merged[-1].end == segment.start
+        same = adjacent and (merged[-1].value, merged[-1].why) == (segment.value, segment.why)
+        if same or (adjacent and segment.end - segment.start <= shorter_than):
+            merged[-1] = replace(merged[-1], end=segment.end)
         else:
-            kept.append(piece)
-    return kept
+            merged.append(segment)
+    return merged

@@ -1,4 +1,4 @@
-"""What the observer asks: a probe is one question to one thing, with a strict time-out of its own."""
+"""The probe interface and its errors. A probe checks one component and enforces its own timeout."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from typing import Any, Protocol
 
 
 class Silent(Exception):
-    """No answer came in time, or the connection could not be made."""
+    """The request timed out or the connection failed."""
 
 
 class Refused(Exception):
-    """It answered that it cannot: an error reply. `answer` is what it said."""
+    """The target returned an error. `answer` holds the details."""
 
     def __init__(self, message: str, answer: Mapping[str, Any] | None = None) -> None:
         super().__init__(message)
@@ -20,15 +20,15 @@ class Refused(Exception):
 
 
 class NoPath(Exception):
-    """The way to the thing was away, so nothing is known of the thing itself."""
+    """The path to the target is unavailable, so the target's state is unknown."""
 
 
 class Probe(Protocol):
-    """One question to one thing.
+    """A repeatable check of one component.
 
-    `kind` is what is asked (``machine``, ``etcd``, ``kubernetes-api``, ``vault``, ``chain``, ``mesh``,
-    ``management``), `component` of whom. `ask` gives a small JSON-like answer or raises `Silent`, `Refused` or
-    `NoPath`; anything else it raises is recorded as refused, with its text. It must return within seconds.
+    `kind` is the type of check, such as ``machine``, ``etcd`` or ``vault``, and `component` is its target.
+    `ask` must finish within seconds. It returns a small JSON-compatible mapping or raises one of this module's
+    errors. Any other exception is recorded as refused, with its message.
     """
 
     @property
@@ -49,7 +49,7 @@ class CallProbe:
     ask: Callable[[], Mapping[str, Any]]
 
 
-# What each probe's answer holds; `observed` reads these keys and nothing else.
+# The main response fields of each probe kind.
 ANSWERS = {
     "machine": "stage: str, ready: bool, boot_id: str, unmet: [str]",
     "etcd": "member_id: str, leader: str, term: int, index: int, applied: int, learner: bool, errors: [str]",

@@ -1,4 +1,4 @@
-"""What one answer says of one thing: from samples to marks, one function per kind of probe."""
+"""Convert samples to marks (timed component states), with one function per probe kind."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ from meshlab.incident.collect.observe.samples import Sample
 from meshlab.model import State
 
 PATIENCE_S = 1.0
-"""A write that waits longer than this was answered late; shorter where asked more often."""
+"""A write that takes longer counts as slow. A shorter probe interval lowers this threshold."""
 
 STILL_S = 3.0
-"""A member of etcd whose log does not grow for so long while others' does stands still."""
+"""An etcd member is stalled if only its peers' logs grow for this long."""
 
 _BOOTING = frozenset({"booting", "installing", "maintenance", "rebooting", "upgrading", "resetting"})
 
 
 def machine_marks(samples: Sequence[Sample]) -> list[Mark[State]]:
-    """A machine by its Talos stage; a silent one is `unreachable`, which is all that an observer can say."""
+    """Derive machine states from Talos stages. Without a response, an observer can only report `unreachable`."""
     return answered_marks(samples, _machine)
 
 
@@ -44,24 +44,33 @@ def _machine(sample: Sample) -> tuple[State | None, str]:
 
 
 def services_away(sample: Sample) -> frozenset[str]:
-    """Gives which of etcd and the kubelet a machine that runs names as away.
+    """Return which of etcd and the kubelet a running machine reports as down.
 
-    An etcd that is only "not healthy" may miss the others; a kubelet is asked by itself.
+    An unhealthy etcd does not count, because it may only have lost its peers. The kubelet's health check is local.
     """
     if sample.answer.get("stage") != "running":
         return frozenset()
     unmet = " ".join(map(str, sample.answer.get("unmet", ())))
-    signs = {"etcd": ("etcd not running",), "kubelet": ("kubelet not running", "kubelet not healthy")}
-    return frozenset(name for name, words in signs.items() if any(word in unmet for word in words))
+    indicators = {"etcd": ("etcd not running",), "kubelet": ("kubelet not running", "kubelet not healthy")}
+    return frozenset(
+        name for name, phrases in indicators.items() if any(phrase in unmet for phrase in phrases)
+    )
 
 
 @dataclass(frozen=True)
 class EtcdAnswer:
-    """What one member says of its group: ids are hex; `moving` where something was committed since its last answer.
+    """The status reported by one etcd member. IDs are hexadecimal.
 
-    `stands` where its log does not grow and that of others does: it waits for its disk, say. `full` where it tells of
-    the alarm NOSPACE, with which all members refuse writes. `strangers` are the voters that it last listed and
-    that no machine of the design can be.
+    Attributes
+    ----------
+    advancing
+        Entries were committed since its previous response.
+    stalled
+        Only its peers' logs are growing, for example because its disk hangs.
+    full
+        It reports the NOSPACE alarm, which makes all members reject writes.
+    unknown_voters
+        The number of voters in its latest member list that match no machine.
     """
 
     member: str
@@ -78,32 +87,29 @@ SILENT = EtcdAnswer("", "", 0, False)
 
 
 def is_full(sample: Sample) -> bool:
-    """Says whether a member names the alarm NOSPACE; etcd writes each as ``memberID:1 alarm:NOSPACE``."""
+    """Return whether a member reports NOSPACE, which etcd formats as ``memberID:1 alarm:NOSPACE``."""
     return any("alarm:NOSPACE" in str(error).split() for error in sample.answer.get("errors", ()))
 
 
 def growth(samples: Sequence[Sample]) -> list[float]:
-    """Gives when a member's answers showed a longer log than the ones before, in seconds."""
-    heights = [(one.got, int(one.answer.get("index", 0))) for one in samples if one.answered]
-    return [got for (_, before), (got, now) in pairwise(heights) if now > before]
+    """Return the times, in seconds, at which a member reported a higher Raft index than before."""
+    indices = [(sample.got, int(sample.answer.get("index", 0))) for sample in samples if sample.answered]
+    return [time for (_, previous), (time, current) in pairwise(indices) if current > previous]
 
 
 def standing(samples: Sequence[Sample], others: Sequence[float]) -> list[bool]:
-    """Gives for each answer of a member whether it stands still: others' logs have grown for `STILL_S`, its own not.
+    """Return for each sample whether only the peers' logs have grown for `ETCD_STALL_S`.
 
-    Parameters
-    ----------
-    others
-        When the others' logs grew, in seconds, sorted.
+    `peer_growth_times` must be sorted and in seconds.
     """
-    own = [0.0, *growth(samples)]
-    found = []
+    growth_times = [0.0, *growth(samples)]
+    stalled = []
     for sample in samples:
-        since = own[bisect_right(own, sample.got) - 1]
+        since = growth_times[bisect_right(growth_times, sample.got) - 1]
         first = bisect_right(others, since)
         last = bisect_right(others, sample.got) - 1
-        found.append(sample.answered and first <= last and others[last] - others[first] >= STILL_S)
-    return found
+        stalled.append(sample.answered and first <= last and others[last] - others[first] >= STILL_S)
+    return stalled
 
 
 def etcd_marks(
@@ -112,34 +118,33 @@ def etcd_marks(
     others: Sequence[float] = (),
     count_strangers: Callable[[Sequence[str]], int] = lambda _: 0,
 ) -> list[Mark[EtcdAnswer]]:
-    """One member's answers; silence and errors are the answer `SILENT`.
+    """Convert one member's samples to marks. Timeouts and errors become `NO_RESPONSE`.
 
     Parameters
     ----------
-    heard
-        When a member answered that it leads itself, in seconds, sorted. A raft index that rose since the last
-        answer may have risen before a leader fell silent that was heard shortly before, so there the next answer
-        of the same term decides whether it `moves`.
-    others
-        When the logs of the others grew, in seconds, sorted.
-    count_strangers
-        Says how many of some voters, by their ids, are no machine of the design.
+    leader_times
+        The sorted times, in seconds, at which a leader responded. If one responded recently, a higher Raft
+        index may predate its failure. The next report of the same term then decides `advancing`.
+    peer_growth_times
+        The sorted times, in seconds, at which the other members' logs grew.
+    count_unknown
+        Returns how many of the given voter IDs match no machine.
     """
-    told: list[EtcdAnswer | None] = []
-    strangers = 0
-    index: int | None = None
-    asked_before = 0.0
-    asked_last = 0.0
-    rose: list[tuple[bool, bool]] = []
+    reports: list[EtcdAnswer | None] = []
+    unknown_voters = 0
+    previous_index: int | None = None
+    second_last_sent = 0.0
+    last_sent = 0.0
+    progress: list[tuple[bool, bool]] = []
     for sample in samples:
         answer = sample.answer
         if not sample.answered:
-            told.append(None if sample.outcome == "no-path" else SILENT)
-            rose.append((False, False))
+            reports.append(None if sample.outcome == "no-path" else SILENT)
+            progress.append((False, False))
             continue
         leader = str(answer.get("leader") or "")
-        strangers = count_strangers(answer["voters"]) if "voters" in answer else strangers
-        told.append(
+        unknown_voters = count_strangers(answer["voters"]) if "voters" in answer else unknown_voters
+        reports.append(
             EtcdAnswer(
                 str(answer.get("member_id", "")),
                 "" if leader == "0" else leader,
@@ -147,48 +152,48 @@ def etcd_marks(
                 False,
                 bool(answer.get("learner", False)),
                 full=is_full(sample),
-                strangers=strangers,
+                strangers=unknown_voters,
             )
         )
-        height = int(answer.get("index", 0))
-        spoke = bisect_right(heard, sample.got) > bisect_left(heard, asked_before)
-        rose.append((index is not None and height > index, spoke))
-        index, asked_before, asked_last = height, asked_last, sample.sent
-    stands = standing(samples, others)
+        raft_index = int(answer.get("index", 0))
+        leader_responded = bisect_right(heard, sample.got) > bisect_left(heard, second_last_sent)
+        progress.append((previous_index is not None and raft_index > previous_index, leader_responded))
+        previous_index, second_last_sent, last_sent = raft_index, last_sent, sample.sent
+    stalled = standing(samples, others)
     following: EtcdAnswer | None = None
-    for number in range(len(told) - 1, -1, -1):
-        this = told[number]
-        if this is None or this == SILENT:
+    for number in range(len(reports) - 1, -1, -1):
+        report = reports[number]
+        if report is None or report == SILENT:
             continue
-        higher, spoke = rose[number]
-        if spoke and following:
-            higher = higher and following.moving and following.term == this.term
-        following = told[number] = replace(this, moving=higher, stands=stands[number])
+        advanced, leader_responded = progress[number]
+        if leader_responded and following:
+            advanced = advanced and following.moving and following.term == report.term
+        following = reports[number] = replace(report, moving=advanced, stands=stalled[number])
     return [
         replace(mark, value=value)
-        for mark, value in zip(answered_marks(samples, lambda s: (SILENT, s.error)), told, strict=True)
+        for mark, value in zip(answered_marks(samples, lambda s: (SILENT, s.error)), reports, strict=True)
     ]
 
 
 def write_marks(
     samples: Sequence[Sample], *, patience_s: float = PATIENCE_S, busy: Sequence[Sample] = ()
 ) -> list[Mark[State]]:
-    """The Kubernetes API by a small write: one that fails is an outage, one that is answered late a degradation.
+    """Derive Kubernetes API states from write probes: `down` if a write fails, `degraded` if it is slow.
 
     Parameters
     ----------
-    patience_s
-        A write that waited longer was late.
-    busy
-        When the observing machine was late itself; by so much more a write may wait then.
+    slow_write_s
+        The latency above which a write is slow.
+    overload_samples
+        Delays of the observing machine. Those that overlap a write raise its threshold.
     """
     marks: list[Mark[State]] = []
     for sample in samples:
         if not sample.answered:
             marks += answered_marks([sample], _failed_write)
         elif sample.latency > patience_s + _own_delay(sample, busy):
-            why = f"a write waited {sample.latency:.2g} s for its answer"
-            marks.append(Mark(sample.sent, sample.got, State.DEGRADED, sample, why))
+            reason = f"a write waited {sample.latency:.2g} s for its answer"
+            marks.append(Mark(sample.sent, sample.got, State.DEGRADED, sample, reason))
             marks.append(Mark(sample.got, sample.got, State.UP, sample, "writes are answered again"))
         else:
             marks.append(Mark(sample.sent, sample.got, State.UP, sample, "writes are answered"))
@@ -200,12 +205,14 @@ def _failed_write(sample: Sample) -> tuple[State, str]:
 
 
 def _own_delay(sample: Sample, busy: Sequence[Sample]) -> float:
-    """Gives the seconds by which the observing machine itself was late while a question was open."""
-    return sum(own_delay(one) for one in busy if one.sent < sample.got and sample.sent < one.got)
+    """Return the observing machine's total delay during a request, in seconds."""
+    return sum(
+        own_delay(overload) for overload in busy if overload.sent < sample.got and sample.sent < overload.got
+    )
 
 
 def own_delay(sample: Sample) -> float:
-    """Gives the seconds that a sample of the observing machine says it was late."""
+    """Return the delay recorded in an overload sample, in seconds."""
     return float(sample.answer.get("late_s", 0.0))
 
 
@@ -214,9 +221,9 @@ VaultAnswer = Literal["active", "standby", "sealed", "fresh", "silent", "gone"]
 
 
 def vault_marks(samples: Sequence[Sample]) -> list[Mark[VaultAnswer]]:
-    """One pod by its health call; where the API through which it is asked is away, nothing is known of it."""
+    """Derive a Vault pod's status from its health checks. It is unknown while the Kubernetes API is down."""
 
-    def value(sample: Sample) -> tuple[VaultAnswer | None, str]:
+    def classify(sample: Sample) -> tuple[VaultAnswer | None, str]:
         if not sample.answered:
             return "silent" if sample.outcome == "silent" else "gone", sample.error
         if not sample.answer.get("initialized", True):
@@ -225,34 +232,36 @@ def vault_marks(samples: Sequence[Sample]) -> list[Mark[VaultAnswer]]:
             return "sealed", ""
         return "standby" if sample.answer.get("standby") else "active", ""
 
-    return answered_marks(samples, value)
+    return answered_marks(samples, classify)
 
 
 def chain_marks(samples: Sequence[Sample]) -> list[Mark[State]]:
-    """A chain node by its own health call through the API's pod proxy."""
+    """Derive a blockchain node's states from its health checks and block height."""
     marks: list[Mark[State]] = []
     height = None
-    since = 0.0
-    still = 0.0
+    height_changed_at = 0.0
+    stalled_s = 0.0
     for mark in answered_marks(samples, _chain):
         answer = mark.sample.answer
-        if mark.value in (None, State.UNREACHABLE):  # no answer says nothing of its height
+        if mark.value in (None, State.UNREACHABLE):  # the height is unknown without a response
             marks.append(mark)
             continue
         if mark.value is not State.UP:
             height = None
-            still = 0.0
+            stalled_s = 0.0
         elif "height" in answer:
-            height, since = answer["height"], since if answer["height"] == height else mark.sample.got
-            still = mark.sample.sent - since
-        if still > stands_after(float(answer.get("block_s", 0.0))):
+            if answer["height"] != height:
+                height_changed_at = mark.sample.got
+            height = answer["height"]
+            stalled_s = mark.sample.sent - height_changed_at
+        if stalled_s > stands_after(float(answer.get("block_s", 0.0))):
             mark = replace(mark, value=State.DEGRADED, why="it reports healthy but has no new block")
         marks.append(mark)
     return marks
 
 
 def stands_after(block_s: float) -> float:
-    """Gives the seconds without a new block after which a chain stands: five blocks, and no less than eight."""
+    """Return the seconds without a block after which a chain is stalled: five block times, at least 8 s."""
     return max(8.0, 5 * block_s)
 
 
@@ -270,29 +279,29 @@ def _chain(sample: Sample) -> tuple[State | None, str]:
 
 
 TOO_SLOW = "too_slow"
-"""In an answer of Omni about which questions that it was to pass on ran out of time."""
+"""Marks an Omni sample taken while requests proxied by Omni were timing out."""
 
 
 def management_marks(samples: Sequence[Sample]) -> list[Mark[State]]:
-    """Omni, as its users reach it."""
+    """Derive Omni's states as its clients see them."""
 
-    def value(sample: Sample) -> tuple[State | None, str]:
+    def classify(sample: Sample) -> tuple[State | None, str]:
         if TOO_SLOW in sample.answer:
             return State.DEGRADED, "Omni is so slow that machines cannot answer in time"
         if sample.answered and sample.answer.get("reachable", True):
             return State.UP, "Omni answers"
         return State.DOWN, f"Omni does not answer: {sample.error or 'no answer'}"
 
-    return answered_marks(samples, value)
+    return answered_marks(samples, classify)
 
 
 def mesh_marks(samples: Sequence[Sample]) -> list[Mark[tuple[tuple[str, str], ...]]]:
-    """One machine's view of its KubeSpan peers: (peer, state) pairs, sorted."""
+    """Convert one machine's KubeSpan samples to marks of sorted (peer, state) pairs."""
 
-    def value(sample: Sample) -> tuple[tuple[tuple[str, str], ...] | None, str]:
+    def extract_peers(sample: Sample) -> tuple[tuple[tuple[str, str], ...] | None, str]:
         if not sample.answered:
             return None, ""
         peers = sample.answer.get("peers", {})
         return tuple(sorted((str(name), str(state)) for name, state in peers.items())), ""
 
-    return answered_marks(samples, value)
+    return answered_marks(samples, extract_peers)

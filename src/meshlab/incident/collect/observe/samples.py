@@ -1,4 +1,4 @@
-"""Samples: what a probe asked and what it was answered, append-only, one JSON line each."""
+"""Probe samples and their append-only JSON Lines file."""
 
 from __future__ import annotations
 
@@ -16,11 +16,12 @@ from meshlab.model.formats import check_document
 from meshlab.model.parsing import json_lines
 
 Outcome = Literal["answered", "refused", "silent", "no-path"]
-"""How a question ended.
+"""The outcome of a probe.
 
-``answered``: there is an answer; ``refused``: it answered that it cannot (an error reply); ``silent``: nothing
-came back in time, or the connection was refused; ``no-path``: the way to it was away (an API before its pods, an
-SSH host before its machines), so nothing is known of the thing itself.
+- ``answered``: the probe succeeded.
+- ``refused``: the target returned an error.
+- ``silent``: the request timed out or the connection was refused.
+- ``no-path``: an intermediary, such as the API server or an SSH host, was down. The target's state is unknown.
 """
 
 FORMAT = "meshlab-samples-1"
@@ -28,9 +29,9 @@ FORMAT = "meshlab-samples-1"
 
 @dataclass(frozen=True)
 class Sample:
-    """One question to one thing. `sent` and `got` are seconds since the observer's zero.
+    """The result of one probe. `sent` and `got` are its start and end, in seconds since the watch began.
 
-    `line` is the line of the samples file that holds it (from 1; 0 where it was never written).
+    `line` is its 1-based line in the samples file, or 0 if it has not been written.
     """
 
     probe: str
@@ -44,7 +45,7 @@ class Sample:
 
     @property
     def latency(self) -> float:
-        """Seconds from question to answer (or to giving up)."""
+        """Seconds from the request to its response or timeout."""
         return self.got - self.sent
 
     @property
@@ -54,18 +55,18 @@ class Sample:
 
 @dataclass(frozen=True)
 class Samples:
-    """All samples of one watch, with where they are kept.
+    """All samples of one watch.
 
     Parameters
     ----------
     epoch
-        Unix time of the zero that the samples' times count from.
+        The Unix time that sample times are relative to.
     interval
-        Seconds between two questions of one probe, when it is answered at once.
+        The nominal seconds between runs of a probe.
     source
-        Name of the file that holds them, as evidence names it.
+        The file name used in evidence citations.
     through_omni
-        Whether machines, the API and pods were all asked through Omni.
+        Whether Omni proxied the requests to machines, the API and pods.
     """
 
     epoch: float
@@ -77,38 +78,42 @@ class Samples:
 
     @property
     def horizon(self) -> float:
-        """Seconds that were watched."""
+        """The duration of the watch in seconds."""
         if self.ended is not None:
             return self.ended
         return max((sample.got for sample in self.items), default=0.0)
 
     def of(self, probe: str) -> dict[str, list[Sample]]:
-        """Gives one probe's samples by component, each in the order they were asked."""
-        found: dict[str, list[Sample]] = {}
+        """Return the samples of one probe kind by component, in request order."""
+        by_component: dict[str, list[Sample]] = {}
         for sample in self.items:
             if sample.probe == probe:
-                found.setdefault(sample.component, []).append(sample)
-        return {name: sorted(found[name], key=lambda s: (s.sent, s.got)) for name in sorted(found)}
+                by_component.setdefault(sample.component, []).append(sample)
+        return {
+            name: sorted(by_component[name], key=lambda sample: (sample.sent, sample.got))
+            for name in sorted(by_component)
+        }
 
     def answers(self, probe: str) -> list[Sample]:
         """Return one probe's answered samples of all components, in order of arrival."""
-        answered = (one for own in self.of(probe).values() for one in own if one.answered)
-        return sorted(answered, key=lambda one: one.got)
+        answered = (sample for history in self.of(probe).values() for sample in history if sample.answered)
+        return sorted(answered, key=lambda sample: sample.got)
 
     def of_etcd_leaders(self) -> list[Sample]:
         """Return the answers of etcd members that reported themselves as the leader, in order of arrival."""
-        return [s for s in self.answers("etcd") if s.answer.get("leader") == s.answer.get("member_id")]
+        return [
+            sample
+            for sample in self.answers("etcd")
+            if sample.answer.get("leader") == sample.answer.get("member_id")
+        ]
 
     def evidence(self, sample: Sample) -> str:
-        """Where a sample can be read: file and line."""
+        """Return the location of a sample as ``file:line``."""
         return f"{self.source}:{sample.line}"
 
 
 class SampleLog:
-    """Writes samples to a JSONL file as they come; a line is on its way to disk when `append` returns.
-
-    The first line says when the watch began; every other line is a sample. Threads may append at once.
-    """
+    """A thread-safe JSONL writer that flushes each sample. The first line is a header with the start time."""
 
     def __init__(
         self, path: Path, *, epoch: float, interval: float, topology: str = "", through_omni: bool = False
@@ -118,11 +123,11 @@ class SampleLog:
         self._lock = threading.Lock()
         self._file: IO[str] = path.open("w", encoding="utf-8")
         self._lines = 0
-        head = {"format": FORMAT, "epoch": epoch, "interval_s": interval, "topology": topology}
-        self._write({**head, "through_omni": through_omni})
+        header = {"format": FORMAT, "epoch": epoch, "interval_s": interval, "topology": topology}
+        self._write({**header, "through_omni": through_omni})
 
     def append(self, sample: Sample) -> Sample:
-        """Writes a sample and gives it back with its line number."""
+        """Write a sample and return a copy with its line number."""
         row = {
             "probe": sample.probe,
             "component": sample.component,
@@ -135,7 +140,7 @@ class SampleLog:
         return replace(sample, line=self._write(row))
 
     def close(self, ended: float | None = None) -> None:
-        """Closes the file; `ended` (seconds since zero) is written as its last line."""
+        """Close the file, first recording `ended` (seconds since the start) if given."""
         with self._lock:
             if self._file.closed:
                 return
@@ -162,18 +167,18 @@ class SampleLog:
 
 
 def is_of_samples(path: Path) -> bool:
-    """Says whether a file begins as a watch writes it."""
+    """Return whether a file starts with a samples header."""
     with path.open("rb") as file:
         return b"meshlab-samples-" in file.readline(200)
 
 
 def read_samples(path: Path, source: str = "") -> Samples:
-    """Reads a samples file; a last line torn by a crash is left out.
+    """Read a samples file, ignoring a last line truncated by a crash.
 
     Raises
     ------
     InputError
-        The file is not one of samples, or a line before the last is damaged; names the line.
+        The header is invalid or another line is malformed. The error includes the line number.
     """
     rows = list(json_lines(path, "remove the line", torn=True))
     if rows:
@@ -182,9 +187,9 @@ def read_samples(path: Path, source: str = "") -> Samples:
         raise InputError.single(
             path, "this is not a file of samples", f"its first line must carry format {FORMAT!r}", 1
         )
-    head = rows[0][1]
+    header = rows[0][1]
     try:
-        epoch, interval = _finite(head["epoch"]), _finite(head["interval_s"])
+        epoch, interval = _finite(header["epoch"]), _finite(header["interval_s"])
     except (KeyError, TypeError, ValueError) as error:
         raise InputError.single(path, f"no epoch or interval: {error!r}", "watch again", rows[0][0]) from None
     ended: float | None = None
@@ -198,7 +203,7 @@ def read_samples(path: Path, source: str = "") -> Samples:
         except (KeyError, TypeError, ValueError) as error:
             raise InputError.single(path, f"not a sample: {error!r}", "remove the line", line) from error
     return Samples(
-        epoch, interval, tuple(items), source or path.name, ended, head.get("through_omni") is True
+        epoch, interval, tuple(items), source or path.name, ended, header.get("through_omni") is True
     )
 
 

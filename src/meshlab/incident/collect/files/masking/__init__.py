@@ -1,1 +1,1 @@
-"""Secrets masked in a stream of bytes, byte for byte."""
+"""Length-preserving masking of secrets in byte streams. Start with `stream.mask_secrets`."""

@@ -1,7 +1,6 @@
-"""Secrets in a stream of bytes, masked: as many bytes come out as go in, so that every offset and line stays true.
+"""Mask secrets in a byte stream without changing any offset or line number.
 
-What is masked is listed in `forms`. Spaces and line ends stay, and the letter of the mask means nothing in JSON,
-YAML or an address.
+Whitespace and line endings are preserved. The mask character has no special meaning in JSON, YAML or URLs.
 """
 
 from __future__ import annotations
@@ -16,44 +15,43 @@ from meshlab.model.parsing.streams import matching_lines
 
 MASK = b"x"
 LONGEST = 2 << 20
-"""Bytes that one secret may have: a Kubernetes Secret holds 1 MiB at most, and base64 adds a third."""
+"""A Kubernetes Secret holds at most 1 MiB, and base64 adds a third."""
 _NEAR = 1 << 16
-"""What begins nearer to the end of what has come is looked at again when more has."""
+"""A candidate this close to the end of the buffer is checked again when more data arrives."""
 _WORDS = 1 << 10
-"""As far as the beginning of a secret goes, by which it is found."""
+"""The maximum length of the prefix that identifies a secret."""
 _AT_ONCE = 8 << 20
-"""Bytes that are waited for before they are looked through."""
 _SHORT = 1 << 15
-"""A text for which no engine is made ready."""
+"""Shorter texts are not worth compiling the RE2 prefilter for."""
 _MASKED = bytes(byte if byte in b" \t\r\n" else MASK[0] for byte in range(256))
 
 
 def masked(parts: Iterable[bytes], found: Counter[str]) -> Iterator[bytes]:
-    """Gives a stream with its secrets masked, byte for byte, however it is cut into parts.
+    """Yield the stream with secrets masked, regardless of chunk boundaries.
 
-    `found` counts what was masked, by what it was.
+    Update `counts` with the number of masked secrets by type.
     """
-    held, begin = b"", 0  # before `begin` stands the line so far, which was given out already
-    come: list[bytes] = []
+    buffer, begin = b"", 0  # bytes before `begin` were already yielded and serve as line context
+    pending: list[bytes] = []
     size = 0
     for part in parts:
-        come.append(part)
+        pending.append(part)
         size += len(part)
-        if len(held) + size - begin < _AT_ONCE:
+        if len(buffer) + size - begin < _AT_ONCE:
             continue
-        held = b"".join((held, *come))
-        come = []
+        buffer = b"".join((buffer, *pending))
+        pending = []
         size = 0
-        end, spans = _secrets(held, begin, found, ended=False)
+        end, spans = _secrets(buffer, begin, found, ended=False)
         if end > begin:
-            yield _with(held, begin, end, spans)
-            keep = max(held.rfind(b"\n", 0, end) + 1, end - _NEAR)
-            held = held[keep:]
+            yield _with(buffer, begin, end, spans)
+            keep = max(buffer.rfind(b"\n", 0, end) + 1, end - _NEAR)
+            buffer = buffer[keep:]
             begin = end - keep
-    held = b"".join((held, *come))
-    end, spans = _secrets(held, begin, found, ended=True)
+    buffer = b"".join((buffer, *pending))
+    end, spans = _secrets(buffer, begin, found, ended=True)
     if end > begin:
-        yield _with(held, begin, end, spans)
+        yield _with(buffer, begin, end, spans)
 
 
 def _with(data: bytes, begin: int, end: int, spans: list[Span]) -> bytes:
@@ -66,40 +64,43 @@ def _with(data: bytes, begin: int, end: int, spans: list[Span]) -> bytes:
 
 
 def _secrets(data: bytes, begin: int, found: Counter[str], *, ended: bool) -> tuple[int, list[Span]]:
-    """Gives how far it is known what is secret, and the spans that are."""
+    """Return the offset up to which the scan is conclusive, and the secret spans before it."""
     size = len(data)
-    sure = size if ended else max(data.rfind(b"\n", begin) + 1, begin, size - LONGEST)
+    resolved_end = size if ended else max(data.rfind(b"\n", begin) + 1, begin, size - LONGEST)
     secrets: list[tuple[int, str, list[Span]]] = []
-    ahead: list[Span] = []  # a Secret's data may stand far behind its kind, with other secrets in between
-    for at, form in _suspects(data, begin, sure):
-        ahead = [span for span in ahead if span[1] > at]
-        if any(first <= at for first, _ in ahead):
+    open_spans: list[Span] = []  # a Secret's data can come long after its kind, past other secrets
+    for offset, form in _suspects(data, begin, resolved_end):
+        open_spans = [span for span in open_spans if span[1] > offset]
+        if any(first <= offset for first, _ in open_spans):
             continue
-        more = not ended and size - at < LONGEST
-        spans = form.spans(data, at, more) if not more or size - at > _NEAR else MORE
+        may_continue = not ended and size - offset < LONGEST
+        spans = form.spans(data, offset, may_continue) if not may_continue or size - offset > _NEAR else MORE
         if spans is MORE:
-            sure = at
+            resolved_end = offset
             break
-        if spans and not all(any(a <= b and d <= c for a, c in ahead) for b, d in spans):
-            secrets.append((at, form.what, spans))
-            ahead += spans
-    for at, _, spans in reversed(secrets):
-        if spans[-1][1] <= sure or size - at >= LONGEST:
-            sure = max(sure, spans[-1][1])
+        if spans and not all(
+            any(outer_start <= span_start and span_end <= outer_end for outer_start, outer_end in open_spans)
+            for span_start, span_end in spans
+        ):
+            secrets.append((offset, form.what, spans))
+            open_spans += spans
+    for offset, _, spans in reversed(secrets):
+        if spans[-1][1] <= resolved_end or size - offset >= LONGEST:
+            resolved_end = max(resolved_end, spans[-1][1])
         else:
-            sure = at  # what begins here is taken up again when it is all there
-    kept = [(what, spans) for at, what, spans in secrets if at < sure]
-    found.update(what for what, _ in kept)
-    return sure, [span for _, spans in kept for span in spans]
+            resolved_end = offset  # rescan from here once the whole secret has arrived
+    complete = [(secret_type, spans) for offset, secret_type, spans in secrets if offset < resolved_end]
+    found.update(secret_type for secret_type, _ in complete)
+    return resolved_end, [span for _, spans in complete for span in spans]
 
 
 def _suspects(data: bytes, begin: int, end: int) -> Iterator[tuple[int, Form]]:
-    """Gives where a secret may begin, and of which form."""
-    text = data[begin : end + _WORDS]  # a word that begins before the end may end after it
+    """Yield the offset and form of each possible secret."""
+    text = data[begin : end + _WORDS]  # a prefix may extend past `end`
     for first, last in [(0, len(text))] if len(text) < _SHORT else matching_lines(_prefilter(), text):
-        for at, form in places(text[first:last].lower()):
-            if begin + first + at < end:
-                yield begin + first + at, form
+        for offset, form in places(text[first:last].lower()):
+            if begin + first + offset < end:
+                yield begin + first + offset, form
 
 
 @cache
