@@ -1,4 +1,4 @@
-"""Lines of logs as readers give them, for tests of the clocks."""
+"""Build parsed log records for clock alignment tests."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from meshlab.incident.parse.timestamps import Stamp, dateless, full, time_of_day
 
 
 def stamp(text: str) -> Stamp:
-    """Gives a stamp: ``2026-03-11T09:00:48Z``, without the Z it has no zone; ``Mar 11 09:00:48``; ``09:00:48.5``."""
+    """Parse ``2026-03-11T09:00:48Z`` (the Z is optional), ``Mar 11 09:00:48`` or ``09:00:48.5``."""
     if text[:4].isdigit():
-        found = full(text)
+        parsed = full(text)
     else:
         day, clock = text.rsplit(" ", 1) if " " in text else ("", text)
         time, _, fraction = clock.partition(".")
         seconds = time_of_day(*time.split(":"), fraction or None)
-        found = (
+        parsed = (
             yearless(*day.split(), seconds, fraction or None) if day else dateless(seconds, fraction or None)
         )
-    assert found is not None
-    return found
+    assert parsed is not None
+    return parsed
 
 
 def said(when: str, text: str, program: str = "", kind: str = "", of: str = "", **fields: Any) -> LogRecord:
@@ -32,7 +32,7 @@ def said(when: str, text: str, program: str = "", kind: str = "", of: str = "", 
 
 
 class Evidence:
-    """Files with lines, seen by clocks; `when` then tells when a line was written."""
+    """Feed test logs to a `ClockAligner` and look up the corrected time of each line."""
 
     def __init__(self, **given: Any) -> None:
         self.clocks = Clocks(**given)
@@ -40,14 +40,14 @@ class Evidence:
         self._settled: Settled | None = None
 
     def file(self, source: str, machine: str, lines: Sequence[LogRecord | list[LogRecord]]) -> Evidence:
-        """Adds a file; a line is what was said, or a list of all its layers, outermost first."""
+        """Add a log. Each line is a record, or a list of nested records with the outermost first."""
         for number, line in enumerate(lines, 1):
             layers = line if isinstance(line, list) else [line]
             outer = tuple(layer._replace(inner="the rest") for layer in layers[:-1])
             name = self.clocks.see(Piece(layers[-1], outer, "", number, 1, 0, 0), source, machine)
-            written = next((layer.stamp for layer in reversed(layers) if layer.stamp), None)
-            if written is not None:
-                self._seen[f"{source}:{number}"] = name, written
+            timestamp = next((layer.stamp for layer in reversed(layers) if layer.stamp), None)
+            if timestamp is not None:
+                self._seen[f"{source}:{number}"] = name, timestamp
         return self
 
     @property
@@ -57,19 +57,19 @@ class Evidence:
         return self._settled
 
     def when(self, place: str) -> tuple[float, float]:
-        name, written = self._seen[place]
-        return self.settled.interval(name, written.seconds, written.resolution)
+        name, timestamp = self._seen[place]
+        return self.settled.interval(name, timestamp.seconds, timestamp.resolution)
 
     def told(self, clock: str) -> Mapping[str, Any]:
-        return next(one for one in self.settled.told() if one["clock"] == clock)
+        return next(summary for summary in self.settled.told() if summary["clock"] == clock)
 
 
 def instant(text: str) -> float:
-    """Gives the Unix time of ``2026-03-11T09:00:48``, which is UTC."""
+    """Return the Unix time of a UTC timestamp such as ``2026-03-11T09:00:48``."""
     return datetime.fromisoformat(text).replace(tzinfo=UTC).timestamp()
 
 
 def holds(interval: tuple[float, float], when: str, within: float) -> bool:
-    """Tells whether an interval holds an instant and is no wider than `within`."""
+    """Return whether an interval contains a time and is at most `max_width_s` wide."""
     low, high = interval
     return low <= instant(when) <= high and high - low <= within

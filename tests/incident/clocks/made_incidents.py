@@ -1,6 +1,8 @@
-"""Incidents made up from true time: raft members on machines whose clocks are off, and what they log.
+"""Generate Raft election logs from machines with known clock errors.
 
-python tests/incident/clocks/made_incidents.py 20000    # how often the truth lies in what is said, in minutes
+To measure how often the corrected intervals contain the true time (takes minutes)::
+
+    python tests/incident/clocks/synthetic_clusters.py 20000
 """
 
 from __future__ import annotations
@@ -25,9 +27,9 @@ _ETCD = Etcd()
 
 @dataclass
 class Machine:
-    """A machine whose clock shows true time + `off`, and from `set_at` on true time + `then`.
+    """A machine whose clock is ahead by `skew_s` until `step_at`, and by `skew_after_s` afterwards.
 
-    Its stamps lack what `lacks` says, and then are ahead of UTC by `zone`.
+    `lacks` names the field that its timestamps omit. `zone` is their UTC offset in seconds.
     """
 
     name: str
@@ -44,15 +46,15 @@ class Machine:
         return abs(self.off) < 1 and self.set_at == math.inf
 
     def stamp(self, true: float) -> Stamp:
-        shown = true + self.zone + (self.off if true < self.set_at else self.then)
+        reading = true + self.zone + (self.off if true < self.set_at else self.then)
         if self.lacks == "year":
-            day = datetime.fromtimestamp(shown, UTC)
-            shown = datetime(LEAP_YEAR, day.month, day.day, tzinfo=UTC).timestamp() + shown % 86400
-        return Stamp(math.floor(shown * 1e6) / 1e6, 1e-6, self.lacks)
+            day = datetime.fromtimestamp(reading, UTC)
+            reading = datetime(LEAP_YEAR, day.month, day.day, tzinfo=UTC).timestamp() + reading % 86400
+        return Stamp(math.floor(reading * 1e6) / 1e6, 1e-6, self.lacks)
 
 
 class Judged(NamedTuple):
-    """How many lines there were, for how many the truth lay in the interval, and how wide the intervals were."""
+    """The line count, the number of intervals that contain the true time, and the interval widths."""
 
     lines: int
     true: int
@@ -60,103 +62,110 @@ class Judged(NamedTuple):
 
 
 def judged(machines: Iterable[Machine]) -> Judged:
-    """Has the clocks of machines settled from their logs, and holds what is said against true time."""
+    """Align the machines' logs and compare the result with the true times."""
     clocks = Clocks()
-    seen = []
+    entries = []
     for machine in machines:
-        for number, (true, text) in enumerate(sorted(machine.lines), 1):
-            said = _ETCD.line(f"2026-01-01 00:00:00.000000 I | raft: {text}")
-            assert said is not None
-            stamp = machine.stamp(true)
-            piece = Piece(said._replace(stamp=stamp), (), "etcd", number, 1, 0, 0)
-            seen.append((true, clocks.see(piece, f"{machine.name}.log", machine.name), stamp))
-    settled = clocks.settled()
-    intervals = [settled.interval(name, stamp.seconds, stamp.resolution) for _, name, stamp in seen]
-    true = [
-        low - 1e-6 <= when <= high + 1e-6 for (when, _, _), (low, high) in zip(seen, intervals, strict=True)
+        for number, (true_time, text) in enumerate(sorted(machine.lines), 1):
+            record = _ETCD.line(f"2026-01-01 00:00:00.000000 I | raft: {text}")
+            assert record is not None
+            timestamp = machine.stamp(true_time)
+            entry = Piece(record._replace(stamp=timestamp), (), "etcd", number, 1, 0, 0)
+            entries.append((true_time, clocks.see(entry, f"{machine.name}.log", machine.name), timestamp))
+    corrections = clocks.settled()
+    intervals = [
+        corrections.interval(name, timestamp.seconds, timestamp.resolution) for _, name, timestamp in entries
     ]
-    return Judged(len(seen), sum(true), [high - low for low, high in intervals])
+    hits = [
+        low - 1e-6 <= true_time <= high + 1e-6
+        for (true_time, _, _), (low, high) in zip(entries, intervals, strict=True)
+    ]
+    return Judged(len(entries), sum(hits), [high - low for low, high in intervals])
 
 
 def made(seed: int) -> list[Machine]:
-    """Gives the machines of a cluster over hours: most clocks are right, some are off, now and then one is set."""
-    dice = random.Random(seed)
-    count = dice.choice((3, 3, 5))
+    """Generate hours of logs for a cluster with a minority of skewed clocks and sometimes a step."""
+    rng = random.Random(seed)
+    count = rng.choice((3, 3, 5))
     new_year = datetime(2025, 12, 31, 20, tzinfo=UTC).timestamp()
-    begun = new_year + dice.choice((0, dice.uniform(0, 300 * 86400)))
-    lasts = dice.uniform(1, 12) * HOUR
+    start = new_year + rng.choice((0, rng.uniform(0, 300 * 86400)))
+    duration_s = rng.uniform(1, 12) * HOUR
     machines = [
-        Machine(f"master-{n}", f"{dice.getrandbits(64) | 1 << 60:x}", dice.gauss(0, 0.03))
+        Machine(f"master-{n}", f"{rng.getrandbits(64) | 1 << 60:x}", rng.gauss(0, 0.03))
         for n in range(1, count + 1)
     ]
-    wrong = dice.sample(machines, dice.randint(0, (count - 1) // 2))
-    for machine in wrong:
-        machine.off = _offset(dice)
-    if dice.random() < 0.3:
-        stepped = dice.choice(wrong or machines)
-        stepped.set_at = begun + dice.uniform(0.2, 0.8) * lasts
-        stepped.then = dice.gauss(0, 0.03) if wrong else _offset(dice)
+    skewed = rng.sample(machines, rng.randint(0, (count - 1) // 2))
+    for machine in skewed:
+        machine.off = _offset(rng)
+    if rng.random() < 0.3:
+        stepped = rng.choice(skewed or machines)
+        stepped.set_at = start + rng.uniform(0.2, 0.8) * duration_s
+        stepped.then = rng.gauss(0, 0.03) if skewed else _offset(rng)
     for machine in machines:
-        machine.lacks = dice.choice(("", "", "zone", "year"))
-        machine.zone = HOUR * dice.choice((0, 0, 0, 2, 8, -5, 5.5)) if machine.lacks else 0.0
-    sure = next(machine for machine in machines if machine.right)
-    sure.lacks = ""
-    sure.zone = 0.0
-    term = dice.randint(2, 400)
-    votes = dice.random() < 0.8
-    for at in sorted(begun + dice.uniform(0, lasts) for _ in range(dice.randint(2, 10))):
-        term += dice.choice((1, 1, 2))
-        elect(dice, machines, at, term, votes=votes)
+        machine.lacks = rng.choice(("", "", "zone", "year"))
+        machine.zone = HOUR * rng.choice((0, 0, 0, 2, 8, -5, 5.5)) if machine.lacks else 0.0
+    reference = next(machine for machine in machines if machine.right)
+    reference.lacks = ""
+    reference.zone = 0.0
+    term = rng.randint(2, 400)
+    votes = rng.random() < 0.8
+    for at in sorted(start + rng.uniform(0, duration_s) for _ in range(rng.randint(2, 10))):
+        term += rng.choice((1, 1, 2))
+        elect(rng, machines, at, term, votes=votes)
     return machines
 
 
 def _offset(dice: random.Random) -> float:
-    """Gives how far a clock is off: from five seconds to half a day."""
+    """Draw a clock error between 5 seconds and 12 hours, with a random sign."""
     return dice.choice((-1, 1)) * min(10 ** dice.uniform(0.7, 4.7), 12 * HOUR)
 
 
 def elect(dice: random.Random, machines: list[Machine], at: float, term: int, *, votes: bool = True) -> None:
-    """Logs an election as etcd does: the winner asks, most vote; who was away hears of it when it is back."""
+    """Append the lines of an etcd election. Offline members log the result when they return."""
 
-    def soon(mean: float = 0.02) -> float:
+    def draw_delay(mean: float = 0.02) -> float:
         return dice.expovariate(1 / mean) + 0.0005
 
     winner, *others = dice.sample(machines, len(machines))
-    away = [other for other in others if dice.random() < 0.08][: (len(machines) - 1) // 2]
+    offline = [other for other in others if dice.random() < 0.08][: (len(machines) - 1) // 2]
     winner.lines.append((at, f"{winner.member} is starting a new election at term {term - 1}"))
     winner.lines.append((at + 1e-4, f"{winner.member} became candidate at term {term}"))
     answers = []
-    for other in (other for other in others if other not in away):
-        asked = at + 1e-4 + soon()
-        given = asked + soon(0.005)
+    for other in (other for other in others if other not in offline):
+        requested_at = at + 1e-4 + draw_delay()
+        voted_at = requested_at + draw_delay(0.005)
         if votes:
             log = f"[logterm: {term - 1}, index: 812"
             text = f"{other.member} {log}, vote: 0] cast MsgVote for {winner.member} {log}] at term {term}"
-            other.lines += [(asked, f"{other.member} became follower at term {term}"), (given, text)]
-        answers.append((given + soon(), other.member))
-    won = sorted(answers)[len(machines) // 2 - 1][0]
+            other.lines += [
+                (requested_at, f"{other.member} became follower at term {term}"),
+                (voted_at, text),
+            ]
+        answers.append((voted_at + draw_delay(), other.member))
+    won_at = sorted(answers)[len(machines) // 2 - 1][0]
     for answer, member in answers:
-        if votes and answer <= won:
+        if votes and answer <= won_at:
             winner.lines.append(
                 (answer, f"{winner.member} received MsgVoteResp from {member} at term {term}")
             )
-    winner.lines.append((won + 2e-5, f"{winner.member} became leader at term {term}"))
+    winner.lines.append((won_at + 2e-5, f"{winner.member} became leader at term {term}"))
     for other in others:
-        heard = won + soon(0.05)
-        if other in away:
-            heard += dice.uniform(1, 3000)
+        notified_at = won_at + draw_delay(0.05)
+        if other in offline:
+            notified_at += dice.uniform(1, 3000)
         elif dice.random() < 0.01:  # its disk is slow
-            heard += dice.uniform(1, 20)
+            notified_at += dice.uniform(1, 20)
         other.lines.append(
-            (heard, f"raft.node: {other.member} elected leader {winner.member} at term {term}")
+            (notified_at, f"raft.node: {other.member} elected leader {winner.member} at term {term}")
         )
 
 
 if __name__ == "__main__":
-    found = [judged(made(seed)) for seed in range(int(sys.argv[1]))]
-    lines = sum(one.lines for one in found)
-    whole = sum(one.lines == one.true for one in found)
+    scores = [judged(made(seed)) for seed in range(int(sys.argv[1]))]
+    lines = sum(score.lines for score in scores)
+    correct_lines = sum(score.true for score in scores)
+    perfect_incidents = sum(score.lines == score.true for score in scores)
     print(
-        f"{sum(one.true for one in found) / lines:.3%} of {lines} lines, {whole / len(found):.2%} of incidents wholly"
+        f"{correct_lines / lines:.3%} of {lines} lines, {perfect_incidents / len(scores):.2%} of incidents wholly"
     )
-    print(f"median width {median(width for one in found for width in one.widths):.2f} s")
+    print(f"median width {median(width for score in scores for width in score.widths):.2f} s")

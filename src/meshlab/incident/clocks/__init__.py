@@ -1,4 +1,16 @@
-"""Many logs on one clock: what time it was whenever something was written, as an interval."""
+"""Convert log timestamps from many machines to intervals of true time.
+
+Start with `clocks.ClockAligner`, which reads the records, and `solve.ClockSolver`, which corrects them.
+
+Terms used in this package:
+
+- stream: the timestamps of one format from one source and machine.
+- stretch: part of a stream without a backward jump or date rollover.
+- offset: true time minus the clock's reading.
+- step: a sudden adjustment of a clock. A cut is the window that contains a step.
+- era: the period between two steps of a clock.
+- position: a reading encoded so that it sorts correctly across backward steps (see `readings`).
+"""
 
 from __future__ import annotations
 

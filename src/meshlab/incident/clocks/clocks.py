@@ -1,4 +1,4 @@
-"""Sees every piece of evidence once, in its order, and knows afterwards what time it was."""
+"""Gather clock evidence from log records in one pass, then solve for the clock corrections."""
 
 from __future__ import annotations
 
@@ -26,26 +26,26 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
 _Form = tuple[int, str, float] | int
-"""How many layers are around a stamp; where it lacks something also what, and its last place."""
+"""A timestamp's nesting depth. For an incomplete timestamp, also its missing field and resolution."""
 
 _ZONE = re.compile(r"UTC|[+-]\d\d:?\d\d")
-"""Zones that are the same everywhere; ``CST`` is several."""
+"""Excludes abbreviations such as ``CST``, which name several zones."""
 
 
 class Clocks:
-    """Lays what many programs wrote on many machines on one clock.
+    """Align the logs of many programs and machines on one time axis.
 
     Parameters
     ----------
     zone, year
-        Those of stamps that have none, where the evidence itself does not tell: ``+02:00``, ``Europe/Berlin``; 2026.
+        Defaults for timestamps whose zone or year cannot be inferred, such as ``Europe/Berlin`` and 2026.
     now
-        When the evidence is read, in Unix seconds: where nothing at all says a year, it is the last that can be.
+        The current Unix time. Without any other hint, the latest possible year is assumed.
 
     Raises
     ------
     InputError
-        There is no such zone.
+        The time zone is unknown.
     """
 
     def __init__(self, zone: str = "", year: int | None = None, *, now: float | None = None) -> None:
@@ -58,155 +58,161 @@ class Clocks:
         self._headers: dict[str, float] = {}
         self._kinds: dict[str, list[Witness]] = defaultdict(list)
         self._words: dict[str, list[Witness]] = defaultdict(list)
-        for witness in (kind() for kind in WITNESSES):
-            for kind in witness.kinds:
-                self._kinds[kind].append(witness)
-            if witness.program:
-                self._words[witness.program].append(witness)
+        for extractor in (kind() for kind in WITNESSES):
+            for kind in extractor.kinds:
+                self._kinds[kind].append(extractor)
+            if extractor.program:
+                self._words[extractor.program].append(extractor)
 
     def see(self, piece: Piece, source: str, machine: str = "") -> str:
-        """Takes note of a piece; gives the name by which `Settled.interval` knows the clock of its stamp.
+        """Process a record and return the stretch name to pass to `ClockCorrections.correct`.
 
-        The stamp that counts is the innermost. Pieces must come in the order in which they stand in their source.
+        The innermost timestamp is used. Records must be added in their order within the source.
 
         Parameters
         ----------
         source
-            Where the piece stands: a file.
+            The file that contains the record.
         machine
-            Whose clock wrote it, by any of its names; empty where that is not known.
+            Any name of the machine that wrote the timestamp, or empty if unknown.
         """
-        moment = None
+        innermost = None
         for depth, layer in reversed(tuple(enumerate((*piece.outer, piece.said)))):
-            if stamp := layer.stamp:
+            if timestamp := layer.stamp:
                 stretch = self._stream(piece, depth, source, machine).read(
-                    stamp.seconds, piece.line, piece.lines
+                    timestamp.seconds, piece.line, piece.lines
                 )
-                at = Moment(stretch, stamp.seconds, stamp.resolution, piece.line)
-                if moment and moment.stretch.stream.samples(at.seconds - moment.seconds):
-                    self._ledger.same(moment, at)
-                moment = moment or at
-        if moment is None:
+                reading = Moment(stretch, timestamp.seconds, timestamp.resolution, piece.line)
+                if innermost and innermost.stretch.stream.samples(reading.seconds - innermost.seconds):
+                    self._ledger.same(innermost, reading)
+                innermost = innermost or reading
+        if innermost is None:
             self._undated(piece, source, machine)
             return ""
-        self._show(piece, moment)
-        return moment.stretch.name
+        self._show(piece, innermost)
+        return innermost.stretch.name
 
     def follow(self, run: Run, source: str, machine: str = "") -> pa.Array:
-        """Takes note of many pieces at once; gives what `see` does for each of them."""
+        """Process a batch of records. This is the vectorized form of `add_record`."""
         import numpy as np
         import pyarrow as pa
 
-        glances = run.glances
+        scan = run.glances
         line = run.block.number + run.begin
-        codes = glances.codes[run.some]
-        seconds = np.stack((glances.seconds[run.some], glances.outer_seconds[run.some]))
+        codes = scan.codes[run.some]
+        seconds = np.stack((scan.seconds[run.some], scan.outer_seconds[run.some]))
         # Layer 0 is the program's own timestamp, and layer 1 that of the container runtime.
-        members: dict[Stream, np.ndarray] = defaultdict(lambda: np.zeros((len(glances.shapes), 2), bool))
+        stream_masks: dict[Stream, np.ndarray] = defaultdict(lambda: np.zeros((len(scan.shapes), 2), bool))
         for first in sorted(np.unique(codes, return_index=True)[1].tolist()):
-            piece = run.piece(run.begin + first)
-            for layer, depth in enumerate(range(len(piece.outer), -1, -1)):
-                members[self._stream(piece, depth, source, machine)][codes[first], layer] = True
+            entry = run.piece(run.begin + first)
+            for layer, depth in enumerate(range(len(entry.outer), -1, -1)):
+                stream_masks[self._stream(entry, depth, source, machine)][codes[first], layer] = True
         stretches: list[Stretch] = []
-        which = np.full(seconds.shape, -1, np.int32)
-        for stream, own in members.items():
-            places, layers = own[codes].nonzero()
-            found, counts = stream.read_many(seconds[layers, places], places + line)
-            which[layers, places] = np.repeat(np.arange(len(found)) + len(stretches), counts)
-            stretches += found
+        stretch_indices = np.full(seconds.shape, -1, np.int32)
+        for stream, mask in stream_masks.items():
+            rows, layers = mask[codes].nonzero()
+            new_stretches, counts = stream.read_many(seconds[layers, rows], rows + line)
+            stretch_indices[layers, rows] = np.repeat(np.arange(len(new_stretches)) + len(stretches), counts)
+            stretches += new_stretches
 
-        def moment(place: int, layer: int) -> Moment:
-            shape = glances.shapes[codes[place]]
+        def build_reading(place: int, layer: int) -> Moment:
+            shape = scan.shapes[codes[place]]
             resolution = (shape.outer if layer and shape.outer else shape).resolution
             return Moment(
-                stretches[which[layer, place]], seconds.item(layer, place), resolution, line + place
+                stretches[stretch_indices[layer, place]], seconds.item(layer, place), resolution, line + place
             )
 
-        apart = seconds[1] - seconds[0]
-        for place in np.flatnonzero(which[1] >= 0).tolist():
-            if stretches[which.item(place)].stream.samples(apart.item(place)):
-                self._ledger.same(moment(place, 0), moment(place, 1))
-        for place in self._worth_a_look(run).tolist():
-            self._show(run.piece(run.begin + place), moment(place, 0))
-        return pa.array([one.name for one in stretches]).dictionary_encode().take(pa.array(which[0]))
+        layer_differences = seconds[1] - seconds[0]
+        for row in np.flatnonzero(stretch_indices[1] >= 0).tolist():
+            if stretches[stretch_indices.item(row)].stream.samples(layer_differences.item(row)):
+                self._ledger.same(build_reading(row, 0), build_reading(row, 1))
+        for row in self._worth_a_look(run).tolist():
+            self._show(run.piece(run.begin + row), build_reading(row, 0))
+        return (
+            pa.array([stretch.name for stretch in stretches])
+            .dictionary_encode()
+            .take(pa.array(stretch_indices[0]))
+        )
 
     def _worth_a_look(self, run: Run) -> np.ndarray:
-        """Gives the places in a run of the lines with which `_show` may do anything."""
+        """Return the indices of the rows that `_extract_constraints` may use."""
         import numpy as np
         import pyarrow as pa
         import pyarrow.compute as compute
 
         shapes = run.glances.shapes
         codes = run.glances.codes[run.some]
-        ledger = self._ledger
-        windows = [
-            math.inf
-            if shape.kind in self._kinds
-            else ledger.of_note.window
-            if shape.kind
-            else ledger.others.window * (shape.level != "debug")
-            for shape in shapes
-        ]
+        observations = self._ledger
+        windows = []
+        for shape in shapes:
+            if shape.kind in self._kinds:
+                windows.append(math.inf)
+            elif shape.kind:
+                windows.append(observations.of_note.window)
+            else:
+                windows.append(0.0 if shape.level == "debug" else observations.others.window)
         wanted = run.glances.seconds[run.some] % QUARTER_S < np.array(windows)[codes]
-        for program, witnesses in self._words.items():
-            its = np.array([shape.program == program and not shape.kind for shape in shapes])[codes]
-            if its.any():
-                lines = run.block.array(run.begin, run.end).filter(pa.array(its))
-                found = compute.match_substring_regex(lines, "|".join(one.words for one in witnesses))
-                wanted[its] |= found.to_numpy(zero_copy_only=False)
+        for program, extractors in self._words.items():
+            from_program = np.array([shape.program == program and not shape.kind for shape in shapes])[codes]
+            if from_program.any():
+                lines = run.block.array(run.begin, run.end).filter(pa.array(from_program))
+                matches = compute.match_substring_regex(
+                    lines, "|".join(extractor.words for extractor in extractors)
+                )
+                wanted[from_program] |= matches.to_numpy(zero_copy_only=False)
         return np.flatnonzero(wanted)
 
     def _show(self, piece: Piece, at: Moment) -> None:
-        """Shows a piece with a stamp to those whom it may tell of a clock."""
-        said = piece.said
-        ledger = self._ledger
-        quarter = at.seconds % QUARTER_S
-        if said.kind:
-            witnesses = self._kinds.get(said.kind, ())
-            if witnesses or quarter < ledger.of_note.window:
-                said = piece.words()
-                for witness in witnesses:
-                    witness.look(said, at, ledger)
-                ledger.stands(said.text, at, ledger.of_note)
+        """Pass a timestamped record to the matching extractors and to the duplicate line index."""
+        record = piece.said
+        observations = self._ledger
+        into_quarter_s = at.seconds % QUARTER_S
+        if record.kind:
+            extractors = self._kinds.get(record.kind, ())
+            if extractors or into_quarter_s < observations.of_note.window:
+                record = piece.words()
+                for extractor in extractors:
+                    extractor.look(record, at, observations)
+                observations.stands(record.text, at, observations.of_note)
             return
-        for witness in self._words.get(said.program, ()):
-            if re.search(witness.words, said.text):
-                witness.look(said, at, ledger)
-        if quarter < ledger.others.window and said.level != "debug":
-            ledger.stands(piece.words().text, at, ledger.others)
+        for extractor in self._words.get(record.program, ()):
+            if re.search(extractor.words, record.text):
+                extractor.look(record, at, observations)
+        if into_quarter_s < observations.others.window and record.level != "debug":
+            observations.stands(piece.words().text, at, observations.others)
 
     def _undated(self, piece: Piece, source: str, machine: str) -> None:
-        """Shows what has no time of its own to those whom it may tell of a clock all the same."""
+        """Extract time zone headers and clock measurements from a record without a timestamp."""
         zone = str(piece.said.fields.get("zone", "")) if piece.said.program == "journald" else ""
         if _ZONE.fullmatch(zone):
             self._headers[source] = offset(zone)
         if machine:
-            at = Moment(self._ledger.clock(machine, source), 0.0, 0.0, piece.line)
-            for witness in self._kinds.get(piece.said.kind, ()):
-                if witness.undated:
-                    witness.look(piece.said, at, self._ledger)
+            reading = Moment(self._ledger.clock(machine, source), 0.0, 0.0, piece.line)
+            for extractor in self._kinds.get(piece.said.kind, ()):
+                if extractor.undated:
+                    extractor.look(piece.said, reading, self._ledger)
 
     def _stream(self, piece: Piece, depth: int, source: str, machine: str) -> Stream:
         """Return the stream of the timestamp at this depth of a record, creating it if necessary."""
-        said = piece.outer[depth] if depth < len(piece.outer) else piece.said
-        assert said.stamp is not None
-        _, resolution, lacks = said.stamp
+        record = piece.outer[depth] if depth < len(piece.outer) else piece.said
+        assert record.stamp is not None
+        _, resolution, missing = record.stamp
         streams = self._streams[source, machine]
-        form = (depth, lacks, resolution) if lacks else depth
+        form = (depth, missing, resolution) if missing else depth
         if (stream := streams.get(form)) is None:
-            printed = bool(said.inner) or (lacks == "year" and resolution == 1.0)
-            stream = Stream(source, machine, self._names, lacks, resolution, piece.said.program, printed)
+            host_added = bool(record.inner) or (missing == "year" and resolution == 1.0)
+            stream = Stream(source, machine, self._names, missing, resolution, piece.said.program, host_added)
             streams[form] = stream
         return stream
 
     def settled(self, called: Callable[[str], str] = str) -> Settled:
-        """Gives what time it was whenever something that was seen was written.
+        """Compute the corrections for all records added so far.
 
         Parameters
         ----------
-        called
-            Gives the component that a machine's name, address or id means, where it has several.
+        resolve_name
+            Maps a machine's name, address or ID to its component name.
         """
         streams = [stream for shapes in self._streams.values() for stream in shapes.values()]
-        clockwork = ClockSolver(streams, self._ledger, called)
-        return clockwork.settled(Given(self._zone, self._year, self._now, self._headers))
+        solver = ClockSolver(streams, self._ledger, called)
+        return solver.settled(Given(self._zone, self._year, self._now, self._headers))

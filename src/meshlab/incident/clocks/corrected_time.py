@@ -1,4 +1,4 @@
-"""What time it was when something was written: an interval, and how it is known."""
+"""The result of clock alignment: corrections that map each timestamp to an interval of true time."""
 
 from __future__ import annotations
 
@@ -19,33 +19,33 @@ ALWAYS: Interval = (-math.inf, math.inf)
 
 
 class Step(NamedTuple):
-    """A clock was set at a time, and by from `by[0]` to `by[1]` seconds."""
+    """A clock adjustment at Unix time `at`, by between `by[0]` and `by[1]` seconds."""
 
     at: float
     by: Interval
 
 
 class Shift(NamedTuple):
-    """What is added to the stamps of a stretch for true time; more than one interval where its clock was set.
+    """The offsets that convert a stretch's timestamps to true time, one interval per era.
 
-    `cuts` are the last stamp before the clock was set, as far as is known, and the first after it.
+    Each cut holds the last timestamp known to precede a step and the first known to follow it.
     """
 
     intervals: tuple[Interval, ...]
     cuts: tuple[Interval, ...] = ()
 
     def at(self, seconds: float) -> Interval:
-        """Gives the interval for a stamp; where it cannot be told on which side of a cut it is, that of both."""
-        number = bisect_right(self.cuts, seconds, key=lambda cut: cut[1])
-        if number < len(self.cuts) and seconds > self.cuts[number][0]:
-            (low, high), (other_low, other_high) = self.intervals[number : number + 2]
+        """Return the offset for a timestamp. Inside a cut, cover the offsets on both sides."""
+        index = bisect_right(self.cuts, seconds, key=lambda cut: cut[1])
+        if index < len(self.cuts) and seconds > self.cuts[index][0]:
+            (low, high), (other_low, other_high) = self.intervals[index : index + 2]
             return min(low, other_low), max(high, other_high)
-        return self.intervals[number]
+        return self.intervals[index]
 
 
 @dataclass(frozen=True)
 class ClockSummary:
-    """What a person is told of one clock."""
+    """A clock's offset and steps for reports. `how` names the method and `why` cites the evidence."""
 
     clock: str
     offset: Interval
@@ -56,12 +56,12 @@ class ClockSummary:
 
 @dataclass(frozen=True)
 class Settled:
-    """The clocks of an incident, laid on one another.
+    """The solved corrections for all clocks of an incident.
 
     Parameters
     ----------
     contradictions
-        Pairs of lines that cannot both be right, each as a sentence, and what was made of it.
+        Messages that describe conflicting log lines and how each conflict was resolved.
     """
 
     shifts: Mapping[str, Shift] = field(repr=False)
@@ -69,14 +69,14 @@ class Settled:
     contradictions: Sequence[str] = ()
 
     def interval(self, stream: str, stamp: float, resolution: float = 0.0) -> Interval:
-        """Gives the earliest and the latest Unix time that a stamp may mean.
+        """Return the earliest and latest Unix time that a timestamp can represent.
 
         Parameters
         ----------
         stream
-            What `Clocks.see` gave for the piece.
-        stamp, resolution
-            Those of the stamp, as it was written.
+            The name that `ClockAligner.add_record` returned for the record.
+        timestamp, resolution
+            The timestamp as written and its resolution, in seconds.
         """
         shift = self.shifts.get(stream)
         if shift is None:
@@ -85,13 +85,14 @@ class Settled:
         return stamp + low, stamp + high + resolution
 
     def intervals(self, stream: str, stamps: Stamps, resolutions: Stamps) -> tuple[Stamps, Stamps]:
-        """Gives what `interval` does, for many stamps of one stream."""
+        """Apply `correct` to an array of timestamps from one stream."""
         import numpy as np
 
         shift = self.shifts.get(stream)
         if shift is not None and shift.cuts:
             pairs = [
-                self.interval(stream, *one) for one in zip(stamps.tolist(), resolutions.tolist(), strict=True)
+                self.interval(stream, *pair)
+                for pair in zip(stamps.tolist(), resolutions.tolist(), strict=True)
             ]
             ends = np.array(pairs).reshape(-1, 2)
             return ends[:, 0], ends[:, 1]
@@ -99,20 +100,20 @@ class Settled:
         return stamps + low, stamps + high + resolutions
 
     def told(self) -> list[dict[str, Any]]:
-        """Gives what is known of each clock, for JSON: true time is a stamp, read as UTC, plus the offset.
+        """Return a JSON-compatible summary of each clock.
 
-        The offset is that before the first step; each step then says by how much the clock was set. An end that is not
-        known is None.
+        True time is the timestamp, read as UTC, plus the offset. The offset applies before the first step, and
+        each step has its own size. Unknown bounds are None.
         """
         return [
             {
-                "clock": one.clock,
-                "offset_s": _plain(one.offset),
-                "steps": [{"at": _rfc3339(step.at), "by_s": _plain(step.by)} for step in one.steps],
-                "how": one.how,
-                "why": one.why,
+                "clock": summary.clock,
+                "offset_s": _plain(summary.offset),
+                "steps": [{"at": _rfc3339(step.at), "by_s": _plain(step.by)} for step in summary.steps],
+                "how": summary.how,
+                "why": summary.why,
             }
-            for one in self.clocks
+            for summary in self.clocks
         ]
 
 
@@ -122,5 +123,5 @@ def _plain(interval: Interval) -> list[float | None]:
 
 def _rfc3339(seconds: float) -> str | None:
     if not -6e10 < seconds < 2.5e11:
-        return None  # no calendar has it
+        return None  # outside the range of datetime
     return datetime.fromtimestamp(seconds, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")

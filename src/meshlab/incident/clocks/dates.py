@@ -1,6 +1,6 @@
-"""What stamps leave out - the year, the day, the zone - found from the stamps beside them, else taken for granted.
+"""Infer the missing year, date or time zone of timestamps from related ones, with fallback assumptions.
 
-Talos knows no zone but UTC (siderolabs/talos#7734), nor do containers that are given none.
+Talos supports only UTC (siderolabs/talos#7734), and containers default to it.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ Pairs = Sequence[tuple[Moment, Moment]]
 
 
 class Given(NamedTuple):
-    """What is given from outside: the user's zone and year, when the evidence is read, and what headers say.
+    """External hints: the user's zone and year, the current time, and file headers.
 
-    `headers` is by how much the stamps of a file are ahead of UTC, where a line without a time says it.
+    `headers` maps a source to the UTC offset that its header line declares, in seconds.
     """
 
     zone: Zone | None
@@ -31,10 +31,10 @@ class Given(NamedTuple):
 
 
 class TimeBase(NamedTuple):
-    """What the stamps of a stream show when year, day and zone are in place: the UTC of a clock.
+    """The clock that a stream follows once its year, date and zone are resolved.
 
-    Where `apart` is not 0 they may be off by their zone; streams with the same number are off by the same. `unknown`
-    is what nothing tells: ``zone`` or ``date``. `how` and `why` are for people.
+    A nonzero `zone_group` means the zone was assumed. Streams in one group share the same error. `unknown`
+    names what could not be inferred: ``zone`` or ``date``. `method` and `reason` appear in reports.
     """
 
     clock: str
@@ -45,17 +45,17 @@ class TimeBase(NamedTuple):
 
     @property
     def key(self) -> tuple[str, int]:
-        """What streams that show the same have in common."""
+        """The identity shared by streams with the same offset."""
         return self.clock, self.apart
 
 
 class Dates:
-    """Puts year, day and zone in place; then the stretches of the streams have their shift.
+    """Resolve each stream's year, date and zone, which determine the shifts of its stretches.
 
     Parameters
     ----------
     clock
-        Gives the clock that made a stream's stamps.
+        Returns the name of the clock that wrote a stream's timestamps.
     """
 
     def __init__(
@@ -65,10 +65,10 @@ class Dates:
         self._streams = streams
         self._clock = clock
         self._beside: dict[Stream, list[tuple[Stream, Pairs]]] = defaultdict(list)
-        for (one, other), sampled in ledger.beside.items():
-            if clock(one) == clock(other) or not (one.machine and other.machine):
-                self._beside[one].append((other, sampled.items))
-                self._beside[other].append((one, [(b, a) for a, b in sampled.items]))
+        for (stream, other), sampled in ledger.beside.items():
+            if clock(stream) == clock(other) or not (stream.machine and other.machine):
+                self._beside[stream].append((other, sampled.items))
+                self._beside[other].append((stream, [(b, a) for a, b in sampled.items]))
         self._linked: dict[Stream, list[tuple[Moment, Moment]]] = defaultdict(list)
         for link in links:
             self._linked[link.then.stretch.stream].append((link.first, link.then))
@@ -77,11 +77,11 @@ class Dates:
         self._dated: Dated
 
     def find(self, given: Given) -> dict[Stream, TimeBase]:
-        """Gives what each stream shows.
+        """Return the time base of each stream.
 
-        What stamps say themselves comes first, then what stands beside them, then what the user says, then what is
-        taken for granted: programs write UTC. The user's zone is that of stamps which a host or a viewer made; only
-        where there are none, that of programs.
+        In order of precedence, use the timestamp itself, other timestamps of the same line, the user's hints,
+        and the assumption that programs write UTC. The user's zone applies to timestamps added by a host or log
+        viewer. It applies to programs' own timestamps only if no such streams remain.
         """
         for stream in sorted(self._streams, key=lambda stream: not stream.printed):
             if not stream.lacks and not self._astray(stream):
@@ -98,9 +98,9 @@ class Dates:
         for stream in self._open():
             if stream.printed and stream.source in given.headers:
                 self._given(stream, _fixed(given.headers[stream.source]), "its header gives the time zone")
-        printed = [stream for stream in self._open() if stream.printed]
+        host_streams = [stream for stream in self._open() if stream.printed]
         if given.zone is not None:
-            for stream in printed or list(self._open()):
+            for stream in host_streams or list(self._open()):
                 self._given(stream, given.zone)
         for stream in self._open():
             if not stream.printed:
@@ -108,22 +108,27 @@ class Dates:
         for stream in self._open():
             self._assume(stream, "unknown time zone: set it with --zone", "zone")
         for stream in guessed:
-            why = f"unknown year: set it with --year; {self.dials[stream].why}"
-            self.dials[stream] = self.dials[stream]._replace(how="assumed", why=why)
+            reason = f"unknown year: set it with --year; {self.dials[stream].why}"
+            self.dials[stream] = self.dials[stream]._replace(how="assumed", why=reason)
         return self.dials
 
     def _astray(self, stream: Stream) -> bool:
-        """Tells whether a program takes local time for UTC: the host's stamps beside its own are off by a zone."""
-        pairs = [(host, own) for other, some in self._beside[stream] if other.printed for own, host in some]
+        """Correct a program that labels local time as UTC, using the host's timestamps. Return whether it did."""
+        pairs = [
+            (host, program_reading)
+            for other, shared in self._beside[stream]
+            if other.printed
+            for program_reading, host in shared
+        ]
         pair = None if stream.printed else self._learn(stream, pairs)
         if pair is None or not stream.stretches[0].zone_s:
             return False
-        why = f"{pair[0].place} has two timestamps that differ by a time zone offset"
-        self._know(stream, TimeBase(self._clock(stream), 0, "found", why))
+        reason = f"{pair[0].place} has two timestamps that differ by a time zone offset"
+        self._know(stream, TimeBase(self._clock(stream), 0, "found", reason))
         return True
 
     def _open(self) -> Iterator[Stream]:
-        """Gives the streams that are not known yet, as they are when each one's turn comes."""
+        """Yield unresolved streams lazily, skipping those resolved during iteration."""
         return (stream for stream in self._streams if stream not in self.dials)
 
     def _set(self, stream: Stream, zone_s: float, dial: TimeBase) -> None:
@@ -138,97 +143,100 @@ class Dates:
             self._like.setdefault(shape, stream)
 
     def _assume(self, stream: Stream, why: str, unknown: str = "") -> None:
-        """Reads a stream as if it were UTC, apart from what is known; then all that stands beside it."""
+        """Assume the zone of a similar stream, or UTC in a new zone group, and propagate it."""
         day = self._day(stream)
         if day is None:
             day = 0.0
             why = "unknown date"
             unknown = "date"
         shape = self._clock(stream), stream.lacks, stream.resolution, stream.printed
-        like = self._like.get(shape)
-        if unknown == "zone" and like is not None:
-            dial = self.dials[like]._replace(why=f"assumed to have the time zone of {like.source}")
-            self._set(stream, like.stretches[-1].zone_s or 0.0, dial)
+        similar = self._like.get(shape)
+        if unknown == "zone" and similar is not None:
+            time_base = self.dials[similar]._replace(why=f"assumed to have the time zone of {similar.source}")
+            self._set(stream, similar.stretches[-1].zone_s or 0.0, time_base)
         else:
-            dial = TimeBase(self._clock(stream), len(self.dials) + 1, "assumed", why, unknown)
-            self._set(stream, -day, dial)
+            time_base = TimeBase(self._clock(stream), len(self.dials) + 1, "assumed", why, unknown)
+            self._set(stream, -day, time_base)
         self._spread([stream])
 
     def _given(self, stream: Stream, zone: Zone, why: str = "time zone set with --zone") -> None:
-        """Puts a zone in place that the user says, or the header of the file."""
+        """Apply a zone from the user or a file header."""
         if stream in self.dials or (day := self._day(stream)) is None:
             return
         self._set(stream, -day, TimeBase(self._clock(stream), 0, "given", why))
-        back = 0
+        backward_jumps = 0
         for stretch in stream.stretches:
             local = stretch.low + stretch.shift
-            stretch.zone_s = zone(local, stretch.back > back) - day
-            back = stretch.back
+            stretch.zone_s = zone(local, stretch.back > backward_jumps) - day
+            backward_jumps = stretch.back
         self._spread([stream])
 
     def _spread(self, known: list[Stream]) -> None:
-        """Carries what is known to the streams whose stamps stand beside known ones, and on from these."""
+        """Extend resolved zones, breadth first, to streams that timestamp the same lines."""
         while known:
             stream = known.pop(0)
-            dial = self.dials[stream]
+            time_base = self.dials[stream]
             for other, pairs in self._beside[stream]:
                 if other not in self.dials and (pair := self._learn(other, pairs)):
-                    how = dial.how if dial.apart else "found"
-                    here = pair[0].place
-                    there = pair[1].place
-                    why = (
-                        f"{there} is the same line as {here}"
-                        if here != there
-                        else f"{here} has two timestamps"
+                    method = time_base.how if time_base.apart else "found"
+                    reference = pair[0].place
+                    target = pair[1].place
+                    reason = (
+                        f"{target} is the same line as {reference}"
+                        if reference != target
+                        else f"{reference} has two timestamps"
                     )
-                    self._know(other, dial._replace(how=how, why=why))
+                    self._know(other, time_base._replace(how=method, why=reason))
                     known.append(other)
 
     def _learn(self, stream: Stream, pairs: Pairs) -> tuple[Moment, Moment] | None:
-        """Finds year and zone of a stream by stamps of the same moments; gives a pair that tells, or None."""
-        pairs = [(known, open_) for known, open_ in pairs if known.stretch.zone_s is not None]
+        """Infer a stream's year and zone from simultaneous readings. Return a supporting pair, or None."""
+        pairs = [(known, unresolved) for known, unresolved in pairs if known.stretch.zone_s is not None]
         if stream.lacks == "year" and stream.year is None:
-            years = Counter(first_year(there, _read(here)) for here, there in pairs)
+            years = Counter(first_year(target, _read(reference)) for reference, target in pairs)
             if years:
                 stream.year = years.most_common(1)[0][0]
         votes: dict[Stretch, Counter[float]] = defaultdict(Counter)
-        proof = None
-        for here, there in pairs:
-            ahead = _read(there) - _read(here)
-            if abs(ahead - quarter(ahead)) <= ASIDE_S:
-                votes[there.stretch][quarter(ahead)] += 1
-                proof = proof or (here, there)
-        if sum(map(Counter.total, votes.values())) * 3 < len(pairs) or proof is None:
+        evidence = None
+        for reference, target in pairs:
+            difference_s = _read(target) - _read(reference)
+            if abs(difference_s - quarter(difference_s)) <= ASIDE_S:
+                votes[target.stretch][quarter(difference_s)] += 1
+                evidence = evidence or (reference, target)
+        if sum(map(Counter.total, votes.values())) * 3 < len(pairs) or evidence is None:
             return None
         zone_s = votes[min(votes, key=lambda stretch: stretch.line)].most_common(1)[0][0]
         for stretch in stream.stretches:
             if stretch in votes:
                 zone_s = votes[stretch].most_common(1)[0][0]
             stretch.zone_s = zone_s
-        return proof
+        return evidence
 
     def _year(self, stream: Stream, given: Given) -> bool:
-        """Finds the year in which a stream begins; tells whether anything says it, be it only what is near.
+        """Set the year in which a stream starts, and return False if it is only a guess.
 
-        What others tell of too comes first, then the user; if nothing has a date, it is the last year that can be.
+        Prefer events shared with dated streams, then the user's year, then nearby dated logs. Fall back to the
+        latest possible year.
         """
-        votes = Counter(first_year(there, _read(here)) for here, there in self._told_by_others(stream))
-        known = votes.most_common(1)[0][0] if votes else given.year or self._dated.year(stream)
-        stream.year = last_year(stream, given.now) if known is None else known
-        return known is not None
+        votes = Counter(
+            first_year(target, _read(reference)) for reference, target in self._told_by_others(stream)
+        )
+        year = votes.most_common(1)[0][0] if votes else given.year or self._dated.year(stream)
+        stream.year = last_year(stream, given.now) if year is None else year
+        return year is not None
 
     def _day(self, stream: Stream) -> float | None:
-        """Gives what is added to the stamps of a stream, in whole days; None where nothing tells."""
+        """Return the whole days to add to a stream's timestamps, in seconds, or None if unknown."""
         if stream.lacks != "date":
             return 0.0
         votes = Counter(
-            round((_read(here) - _read(there)) / DAY_S) * DAY_S
-            for here, there in self._told_by_others(stream)
+            round((_read(reference) - _read(target)) / DAY_S) * DAY_S
+            for reference, target in self._told_by_others(stream)
         )
         return votes.most_common(1)[0][0] if votes else self._dated.day(stream)
 
     def _told_by_others(self, stream: Stream) -> Iterator[tuple[Moment, Moment]]:
-        """Gives the moments of a stream that others tell of too, each behind that of one with a date."""
+        """Yield (dated reading, this stream's reading) pairs for events shared with dated streams."""
         return (pair for pair in self._linked[stream] if self._is_dated(pair[0].stretch.stream))
 
     def _is_dated(self, stream: Stream) -> bool:
@@ -236,7 +244,7 @@ class Dates:
 
 
 def _read(moment: Moment) -> float:
-    """Gives what the clock showed, in UTC, as far as is known."""
+    """Return a reading in UTC, using the date and zone resolved so far."""
     return moment.seconds + moment.stretch.shift
 
 

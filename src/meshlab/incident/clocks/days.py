@@ -1,4 +1,4 @@
-"""The year or the day of stamps that have none: where the evidence has stamps with a date, nearest to its end."""
+"""Guess the year or day of incomplete timestamps by placing them near the end of dated logs."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _LATEST = datetime(9998, 1, 1, tzinfo=UTC).timestamp()
 
 
 class Dated:
-    """When things with a date were written: in each source, by each program, on each clock, and at all."""
+    """The periods covered by dated logs, indexed by source, program and clock, and overall."""
 
     def __init__(self, streams: Iterable[Stream], clock: Callable[[Stream], str]) -> None:
         self._clock = clock
@@ -25,7 +25,7 @@ class Dated:
                 if stretch.low <= stretch.high:
                     for group in self._groups(stream):
                         spans[group].append((stretch.low + stretch.shift, stretch.high + stretch.shift))
-        self._spans = {group: _joined(found) for group, found in spans.items()}
+        self._spans = {group: _joined(group_spans) for group, group_spans in spans.items()}
 
     def _groups(self, stream: Stream) -> Iterator[Hashable]:
         yield "source", stream.source
@@ -35,67 +35,71 @@ class Dated:
         yield "all"
 
     def year(self, stream: Stream) -> int | None:
-        """Gives the year in which a stream without years begins; None where nothing has a date."""
+        """Return the likeliest start year of a stream, or None if no log has a date."""
         first = stream.stretches[0]
         last = stream.stretches[-1]
 
         def span(year: int) -> Span:
             return dated(first.low, year + first.turn), dated(last.high, year + last.turn)
 
-        years = {year_of(end) + more for near in self._near(stream) for end in near for more in (-1, 0, 1)}
+        years = {
+            year_of(end) + delta for period in self._near(stream) for end in period for delta in (-1, 0, 1)
+        }
         return min(years, key=lambda year: self._apart(span(year), stream), default=None)
 
     def day(self, stream: Stream) -> float | None:
-        """Gives what is added to the stamps of a stream without dates: whole days; None where nothing has a date."""
+        """Return the whole days to add to a stream without dates, in seconds, or None if no log has a date."""
         first = stream.stretches[0]
         last = stream.stretches[-1]
         low = first.low
         high = last.high + last.turn * DAY_S
         days = {
-            (end - high) // DAY_S * DAY_S + more
-            for near in self._near(stream)
-            for end in near
-            for more in (0.0, DAY_S)
+            (end - high) // DAY_S * DAY_S + delta
+            for period in self._near(stream)
+            for end in period
+            for delta in (0.0, DAY_S)
         }
         return min(days, key=lambda day: self._apart((low + day, high + day), stream), default=None)
 
     def _near(self, stream: Stream) -> list[Span]:
-        """Gives when things were written that have most to do with a stream."""
+        """Return the periods of the dated logs most closely related to a stream."""
         return next((self._spans[group] for group in self._groups(stream) if group in self._spans), [])
 
     def _apart(self, span: Span, stream: Stream) -> tuple[float, float, float]:
-        """Tells how far a stream's time would be from that of others; where it is within it, from its end."""
-        apart = min(
+        """Return a sort key: the gap to the nearest related period, then the distance between their ends."""
+        distance = min(
             (max(span[0] - high, low - span[1], 0.0), abs(span[1] - high)) for low, high in self._near(stream)
         )
-        return (*apart, span[0])
+        return (*distance, span[0])
 
 
 def _joined(spans: list[Span]) -> list[Span]:
-    """Gives spans with those as one that are less than a day apart."""
-    found: list[Span] = []
+    """Merge spans that are at most a day apart."""
+    merged: list[Span] = []
     for low, high in sorted(spans):
-        if found and low <= found[-1][1] + DAY_S:
-            found[-1] = found[-1][0], max(found[-1][1], high)
+        if merged and low <= merged[-1][1] + DAY_S:
+            merged[-1] = merged[-1][0], max(merged[-1][1], high)
         else:
-            found.append((low, high))
-    return found
+            merged.append((low, high))
+    return merged
 
 
 def year_of(instant: float) -> int:
-    """Gives the year of an instant; of one that no calendar has, the nearest."""
+    """Return the year of a Unix time, clamped to the supported range."""
     return datetime.fromtimestamp(min(max(instant, 0.0), _LATEST), UTC).year
 
 
 def first_year(moment: Moment, instant: float) -> int:
-    """Gives the year in which a stream begins if one of its stamps is of about an instant."""
+    """Return a stream's start year, given that one of its readings is close to `instant`."""
     year = year_of(instant)
-    near = min((year, year - 1, year + 1), key=lambda one: abs(dated(moment.seconds, one) - instant))
-    return near - moment.stretch.turn
+    nearest_year = min(
+        (year, year - 1, year + 1), key=lambda candidate: abs(dated(moment.seconds, candidate) - instant)
+    )
+    return nearest_year - moment.stretch.turn
 
 
 def last_year(stream: Stream, now: float) -> int:
-    """Gives the last year in which a stream can have begun."""
+    """Return the latest start year that does not put the stream in the future."""
     last = stream.stretches[-1]
     year = year_of(now)
     return year - last.turn - (dated(last.high, year) > now + DAY_S)

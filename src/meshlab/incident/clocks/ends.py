@@ -1,6 +1,7 @@
-"""A step before the first that a clock saw with others, or after the last: only its own log tells of that.
+"""Detect clock steps before the first or after the last event shared with other clocks.
 
-Where a clock is known to be off, and its log leaps by just that much, it was right on the other side of the leap.
+Only the clock's own logs show these. If a log jumps by exactly the clock's known offset, the clock is assumed
+to be correct on the other side of the jump.
 """
 
 from __future__ import annotations
@@ -24,20 +25,28 @@ def with_its_ends(
     cuts: Cuts,
     found: Mapping[Era, Interval],
 ) -> Profile:
-    """Gives a clock's profile with the steps from the right time, and to it, that nothing speaks against."""
-    against = [span for one in seen for span in _if_not_right(one, key, cuts, found)]
-    if not against:
+    """Add steps from and to the correct time to a profile, where no constraint contradicts them."""
+    skewed_spans = [span for constraint in seen for span in _if_not_right(constraint, key, cuts, found)]
+    if not skewed_spans:
         return own
-    first = min(start for start, _ in against)
-    last = max(end for _, end in against)
-    began = _middle(own.intervals[0])
-    ended = _middle(own.intervals[-1])
-    before = [Cut(*at) for at in readings.turns_of(-began) if at[1] <= first] if abs(began) > NEARLY_S else []
-    after = [Cut(*at) for at in readings.turns_of(ended) if at[0] >= last] if abs(ended) > NEARLY_S else []
+    first = min(start for start, _ in skewed_spans)
+    last = max(end for _, end in skewed_spans)
+    initial_offset = _middle(own.intervals[0])
+    final_offset = _middle(own.intervals[-1])
+    before = (
+        [Cut(*jump) for jump in readings.turns_of(-initial_offset) if jump[1] <= first]
+        if abs(initial_offset) > NEARLY_S
+        else []
+    )
+    after = (
+        [Cut(*jump) for jump in readings.turns_of(final_offset) if jump[0] >= last]
+        if abs(final_offset) > NEARLY_S
+        else []
+    )
     before = [cut for cut in before if not own.cuts or cut.after <= own.cuts[0].before][-1:]
     after = [cut for cut in after if not own.cuts or cut.before >= own.cuts[-1].after][:1]
-    head = _across(own.intervals[0], -began)
-    tail = _across(own.intervals[-1], ended)
+    head = _across(own.intervals[0], -initial_offset)
+    tail = _across(own.intervals[-1], final_offset)
     intervals = (head,) * len(before) + own.intervals + (tail,) * len(after)
     return Profile(intervals, (*before, *own.cuts, *after))
 
@@ -49,7 +58,7 @@ def _across(offset: Interval, step: float) -> Interval:
 
 
 def _if_not_right(one: Agreement, key: Key, cuts: Cuts, found: Mapping[Era, Interval]) -> list[Interval]:
-    """Gives when a clock saw something that would not hold if it had been right; merely late is not that."""
+    """Return the constraint's span if a correct clock would violate it by more than an ordinary delay."""
     first, other = ends(one, cuts)
     if key == one.one and one.cost(_middle(found.get(other, (0.0, 0.0)))) >= 1:
         return [one.span]

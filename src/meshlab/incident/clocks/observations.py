@@ -1,4 +1,4 @@
-"""What was seen where: the book in which witnesses note by what two clocks can be held against each other."""
+"""Store the observations that relate one clock to another, in bounded memory."""
 
 from __future__ import annotations
 
@@ -10,26 +10,26 @@ from meshlab.incident.clocks.streams import Stream, Stretch
 from meshlab.incident.clocks.zones import QUARTER_S
 
 UTC = "UTC"
-"""The clock that is right by definition: NTP servers show it."""
+"""The name of the reference clock, as served by NTP."""
 MOST_THINGS = 40_000
-"""Things that are kept until another source tells of them; of more, a part is kept: the same in all sources."""
+"""Events retained for matching across sources. Above this, all sources keep the same subset."""
 MOST_LINES = 5_000
 MOST_LOOKED_AT = 10_000
 BEGINNING = 48
-"""Characters by which a line is known again: its end may be cut."""
+"""Lines are matched by prefix because one copy may be truncated."""
 SOON_S = 60.0
-"""Of what may come later than this, two sources that tell of it need not do so at about the same time."""
+"""Two reports of an effect are not treated as simultaneous if it can be delayed by more than this."""
 MOST_MEASURED = 4_000
 MOST_BESIDE = 32
 MOST_SOURCES = 16
 
 Thing = tuple[Any, ...]
-"""What was seen: first in words, then whatever tells it from others of the same name."""
+"""An event's description, followed by values that distinguish it from similar events."""
 T = TypeVar("T")
 
 
 class Moment(NamedTuple):
-    """A stamp as it was written, and where: its clock then showed from `seconds` to `seconds + resolution`."""
+    """A timestamp as written, with its location. The clock read `seconds` to `seconds + resolution`."""
 
     stretch: Stretch
     seconds: float
@@ -38,17 +38,18 @@ class Moment(NamedTuple):
 
     @property
     def place(self) -> str:
-        """Where it can be read: source and line; for what a clock was said to show, whose clock."""
+        """The source and line, or the clock's name if the reading has no line."""
         return (
             f"{self.stretch.stream.source}:{self.line}" if self.line else f"the clock of {self.stretch.name}"
         )
 
 
 class Link(NamedTuple):
-    """What is known of the time from one moment to another: `least` to `most` seconds.
+    """A constraint that `min_s` to `max_s` seconds passed between two readings.
 
-    In an order (`lag`) the lower end is a law, and the upper one a habit: what follows, as a rule follows soon.
-    Else both ends count alike. A `weight` of 1 is a habit, 3 a law or a measurement.
+    With `lag`, the link is a cause and its effect: `min_s` is a hard bound and `max_s` only the usual limit.
+    Otherwise both bounds are equally strong. `weight` is 1 for a heuristic and 3 for causality or a
+    measurement.
     """
 
     first: Moment
@@ -61,7 +62,7 @@ class Link(NamedTuple):
 
 
 class Difference(NamedTuple):
-    """At a moment, another clock showed `least` to `most` seconds more; where `lag`, most is a habit and no bound."""
+    """At reading `at`, `clock` was `min_s` to `max_s` ahead. With `lag`, `max_s` is only the usual limit."""
 
     at: Moment
     clock: Stretch
@@ -72,7 +73,7 @@ class Difference(NamedTuple):
 
 
 class Sampled(Generic[T]):
-    """A list that never grows beyond `most`: then it keeps every second of what comes, every fourth, and so on."""
+    """A list that halves its contents and sampling rate whenever it exceeds `capacity`."""
 
     def __init__(self, most: int) -> None:
         self.items: list[T] = []
@@ -90,7 +91,7 @@ class Sampled(Generic[T]):
 
 
 class Sighting(NamedTuple):
-    """A source tells of a thing, `rank` 0 for its cause and 1 for what comes of it; `again`: more than once."""
+    """One source's report of an event. `rank` is 0 for the cause and 1 for an effect."""
 
     at: Moment
     rank: int
@@ -99,45 +100,45 @@ class Sighting(NamedTuple):
 
 
 class Seen:
-    """Who tells of what. Beyond `MOST_THINGS`, which of them are kept hangs on the thing alone."""
+    """Sightings by event. Above `MAX_EVENTS`, events are sampled by a hash of their key."""
 
     def __init__(self) -> None:
         self._things: dict[Thing, list[Sighting]] = {}
         self._every = 1
 
     def add(self, thing: Thing, sighting: Sighting) -> None:
-        found = self._things.get(thing)
-        if found is None:
+        existing = self._things.get(thing)
+        if existing is None:
             if self._every > 1 and _number(thing) % self._every:
                 return
             self._things[thing] = [sighting]
             if len(self._things) > MOST_THINGS:
                 self._every *= 2
                 self._things = {
-                    one: sightings
-                    for one, sightings in self._things.items()
-                    if _number(one) % self._every == 0
+                    key: sightings
+                    for key, sightings in self._things.items()
+                    if _number(key) % self._every == 0
                 }
             return
         stream = sighting.at.stretch.stream
-        for place, known in enumerate(found):
+        for index, known in enumerate(existing):
             if known.at.stretch.stream is stream and known.rank == sighting.rank:
                 if not known.again and abs(known.at.seconds - sighting.at.seconds) > sighting.within:
-                    found[place] = known._replace(again=True)
+                    existing[index] = known._replace(again=True)
                 return
-        if len(found) < MOST_SOURCES:
-            found.append(sighting)
+        if len(existing) < MOST_SOURCES:
+            existing.append(sighting)
 
     def shared(self) -> Iterator[tuple[Thing, list[Sighting]]]:
-        """Gives what several sources tell of."""
-        return ((thing, found) for thing, found in self._things.items() if len(found) > 1)
+        """Yield the events with more than one sighting."""
+        return ((event, sightings) for event, sightings in self._things.items() if len(sightings) > 1)
 
 
 class Lines:
-    """Where lines stand, by their beginnings: a line may stand in another file of the machine too.
+    """An index of line prefixes that finds the same line in two streams.
 
-    Beyond `MOST_LINES`, or where logs repeat themselves, only those of the first `window` seconds of each quarter of an
-    hour are kept: whatever zone two stamps of a line are in, both are in the window.
+    When the index is full or logs are repetitive, only lines in the first `window` seconds of each quarter hour
+    are kept. Zones differ by whole quarter hours, so both copies of a line fall in the window.
     """
 
     def __init__(self) -> None:
@@ -146,20 +147,20 @@ class Lines:
         self._looked_at = 0
 
     def other(self, text: str, at: Moment) -> Moment | None:
-        """Keeps a line; gives where another source has it. A line that a source has twice is of no use."""
+        """Index a line and return its reading in another stream, if any. Lines repeated in a stream never match."""
         self._looked_at += 1
         if self._looked_at > MOST_LOOKED_AT:
-            self._narrow(8)  # they repeat themselves: each is read again for this, and hardly one is of use
-            self._looked_at = MOST_LOOKED_AT * 4 // 5  # and will hardly be in the next window
-        begin = text[:BEGINNING]
-        known = self._lines.get(begin, at)
+            self._narrow(8)  # repetitive lines must each be parsed again but rarely match
+            self._looked_at = MOST_LOOKED_AT * 4 // 5  # narrow again sooner if that continues
+        prefix = text[:BEGINNING]
+        known = self._lines.get(prefix, at)
         if known is at:
-            self._lines[begin] = at
+            self._lines[prefix] = at
             if len(self._lines) > MOST_LINES:
                 self._narrow(2)
             return None
         if known is not None and known.stretch.stream is at.stretch.stream:
-            self._lines[begin] = None
+            self._lines[prefix] = None
             return None
         return known
 
@@ -167,9 +168,9 @@ class Lines:
         self.window /= times
         self._looked_at = 0
         self._lines = {
-            one: where
-            for one, where in self._lines.items()
-            if where is not None and where.seconds % QUARTER_S < self.window
+            prefix: reading
+            for prefix, reading in self._lines.items()
+            if reading is not None and reading.seconds % QUARTER_S < self.window
         }
 
 
@@ -178,17 +179,17 @@ def _number(thing: Thing) -> int:
 
 
 class Ledger:
-    """Notes of witnesses, in a bounded space however long the logs are."""
+    """The output of the constraint extractors. Its size is bounded regardless of log length."""
 
     def __init__(self) -> None:
         self.members: dict[str, Stream] = {}
-        """What each raft member writes itself."""
+        """The stream written by each Raft member, by member ID."""
         self.steps: list[tuple[Moment, float]] = []
-        """When a clock was set, and by how many seconds."""
+        """Logged clock steps and their sizes in seconds."""
         self.beside: dict[tuple[Stream, Stream], Sampled[tuple[Moment, Moment]]] = {}
-        """Stamps of one moment by one clock, in two streams."""
+        """Pairs of readings that one clock wrote for the same instant in two streams."""
         self.clocks: dict[tuple[str, str], Stretch] = {}
-        """The clocks that somebody says something of: whose, and in which source."""
+        """Clocks mentioned in log messages, by machine and source."""
         self.differences: Sampled[Difference] = Sampled(MOST_MEASURED)
         self._begun = Seen()
         self._happened = Seen()
@@ -196,7 +197,7 @@ class Ledger:
         self.others = Lines()
 
     def clock(self, machine: str, source: str = "") -> Stretch:
-        """Gives the clock of a machine, for what a source says that it showed; what is of no machine has its own."""
+        """Return the stretch for a machine's times quoted in a source. Without a machine, use the source's clock."""
         stretch = self.clocks.get((machine, source))
         if stretch is None:
             stream = Stream(source, machine, set())
@@ -205,63 +206,65 @@ class Ledger:
         return stretch
 
     def own(self, at: Moment) -> Stretch:
-        """Gives the clock by which a line was stamped, for what the line itself says that it showed."""
+        """Return the stretch for times that a line quotes from its writer's own clock."""
         return self.clock(at.stretch.stream.machine, at.stretch.stream.source)
 
     def showed(self, clock: Stretch, seconds: float, line: int = 0) -> Moment:
-        """Gives the moment at which a clock showed a Unix time, as a line says."""
+        """Record a Unix time that a line quotes from a clock, and return it as a reading."""
         clock.low, clock.high = min(clock.low, seconds), max(clock.high, seconds)
         return Moment(clock, seconds, 0.0, line)
 
     def same(self, first: Moment, then: Moment) -> None:
-        """Notes two stamps that one clock made of one moment."""
+        """Record two readings of one clock at the same instant."""
         streams = first.stretch.stream, then.stretch.stream
-        found = self.beside.get(streams)
-        if found is None:
-            found = self.beside[streams] = Sampled(MOST_BESIDE)
-        found.add((first, then))
+        pairs = self.beside.get(streams)
+        if pairs is None:
+            pairs = self.beside[streams] = Sampled(MOST_BESIDE)
+        pairs.add((first, then))
 
     def begun(self, thing: Thing, rank: int, at: Moment, late: float = 0.0) -> None:
-        """Notes what begins once and then goes on: of a source, the first line that tells of it counts.
+        """Record the cause (`rank` 0) or an effect (1) of an event. Only a stream's first report counts.
 
-        What came of it (`rank` 1) is not before its cause (0), and seldom more than `late` seconds after.
+        An effect never precedes its cause and rarely follows it by more than `max_delay_s`.
         """
         self._begun.add(thing, Sighting(at, rank, late))
 
     def happened(self, thing: Thing, at: Moment, within: float) -> None:
-        """Notes what all tell of within so many seconds. A source that tells of it twice is of no use for it."""
+        """Record an event that all sources log within `within_s`. Sources that repeat it are ignored."""
         self._happened.add(thing, Sighting(at, 0, within))
 
     def stands(self, text: str, at: Moment, lines: Lines) -> None:
-        """Notes where a line stands; if another source has it too, both stamps are of one moment."""
+        """Index a line. If another stream has it too, record both readings as simultaneous."""
         if at.seconds % QUARTER_S < lines.window and (other := lines.other(text, at)) is not None:
             self.same(other, at)
 
     def differs(
         self, at: Moment, clock: Stretch, least: float, most: float, why: str, *, lag: bool = False
     ) -> None:
-        """Notes that another clock showed `least` to `most` seconds more than the one of a moment did."""
+        """Record that `clock` was `min_s` to `max_s` ahead of a reading."""
         self.differences.add(Difference(at, clock, least, most, lag, why))
 
     def stepped(self, at: Moment, by: float) -> None:
-        """Notes that a clock was set by so many seconds, about when it showed `at`."""
+        """Record a clock step near a reading."""
         if len(self.steps) < MOST_MEASURED:
             self.steps.append((at, by))
 
     def links(self) -> Iterator[Link]:
-        """Gives all that two sources tell of alike."""
-        for thing, found in self._begun.shared():
-            causes = [one for one in found if not one.rank]
+        """Yield links between sightings of the same event."""
+        for event, sightings in self._begun.shared():
+            causes = [sighting for sighting in sightings if not sighting.rank]
             if causes:
-                for one in found:
-                    if one.rank:
-                        yield Link(causes[0].at, one.at, 0.0, one.within, 3, True, str(thing[0]))
+                for sighting in sightings:
+                    if sighting.rank:
+                        yield Link(causes[0].at, sighting.at, 0.0, sighting.within, 3, True, str(event[0]))
             else:
-                yield from _together(str(thing[0]), [one for one in found if one.within <= SOON_S])
-        for thing, found in self._happened.shared():
-            yield from _together(str(thing[0]), [one for one in found if not one.again])
+                yield from _together(
+                    str(event[0]), [sighting for sighting in sightings if sighting.within <= SOON_S]
+                )
+        for event, sightings in self._happened.shared():
+            yield from _together(str(event[0]), [sighting for sighting in sightings if not sighting.again])
 
 
 def _together(what: str, found: list[Sighting]) -> Iterator[Link]:
-    for one in found[1:]:
-        yield Link(found[0].at, one.at, -one.within, one.within, 1, False, what)
+    for sighting in found[1:]:
+        yield Link(found[0].at, sighting.at, -sighting.within, sighting.within, 1, False, what)

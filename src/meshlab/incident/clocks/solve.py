@@ -1,4 +1,4 @@
-"""From what was seen to what time it was: dates and zones, then steps and offsets, then a shift for every stretch."""
+"""Solve for true time: resolve dates and zones, find steps and offsets, then correct each stretch."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ from meshlab.incident.clocks.uncertainty import with_its_doubts
 
 
 class ClockSolver:
-    """The streams of an incident with the clocks that made their stamps.
+    """Compute clock corrections from an incident's streams and observations.
 
     Parameters
     ----------
-    called
-        Gives the component that a machine's name, address or id means.
+    resolve_name
+        Maps a machine's name, address or ID to its component name.
     """
 
     def __init__(self, streams: Sequence[Stream], ledger: Ledger, called: Callable[[str], str]) -> None:
@@ -41,40 +41,49 @@ class ClockSolver:
         self._readings: dict[str, Readings] = {}
 
     def settled(self, given: Given) -> Settled:
-        """Gives what time it was whenever something was written."""
+        """Return the correction for every stretch, with clock summaries and warnings."""
         links = list(self._ledger.links())
-        known = [*(stretch.stream for stretch in self._ledger.clocks.values()), *self._streams]
-        self._dials = Dates(known, self._ledger, links, self._clock).find(given)
+        all_streams = [*(stretch.stream for stretch in self._ledger.clocks.values()), *self._streams]
+        self._dials = Dates(all_streams, self._ledger, links, self._clock).find(given)
         stretches: dict[str, list[Stretch]] = defaultdict(list)
-        for stream in known:
+        for stream in all_streams:
             stretches[self._dials[stream].clock] += stream.stretches
-        self._readings = {name: Readings(found) for name, found in stretches.items()}
-        seen = agreements(Notes(self._dials, self._readings).of(self._ledger, links))
-        placed = explained(seen)
-        found, widened = offsets(placed, seen)
-        unzoned = {dial.key for dial in self._dials.values() if dial.unknown}
-        closed = {era: close_open_bound(offset) for era, offset in found.items() if era[0] not in unzoned}
+        self._readings = {name: Readings(clock_stretches) for name, clock_stretches in stretches.items()}
+        constraints = agreements(Notes(self._dials, self._readings).of(self._ledger, links))
+        placement = explained(constraints)
+        era_offsets, widened = offsets(placement, constraints)
+        unzoned = {time_base.key for time_base in self._dials.values() if time_base.unknown}
+        closed = {
+            era: close_open_bound(offset) for era, offset in era_offsets.items() if era[0] not in unzoned
+        }
         assumed = [
             f"{era[0][0]}: the logs bound the clock offset on one side only; assuming {low:+.0f} s to {high:+.0f} s"
             for era, (low, high) in sorted(closed.items())
-            if (low, high) != found[era]
+            if (low, high) != era_offsets[era]
         ]
-        found |= closed
-        profiles = self._profiles(placed, found, seen)
-        known_by = proofs(seen)
-        doubts = {key: with_its_doubts(key, profiles, self._readings, seen) for key in profiles if not key[1]}
-        doubted = profiles | {key: own for key, (own, _) in doubts.items()}
+        era_offsets |= closed
+        profiles = self._profiles(placement, era_offsets, constraints)
+        evidence = proofs(constraints)
+        possible_steps = {
+            key: with_its_doubts(key, profiles, self._readings, constraints) for key in profiles if not key[1]
+        }
+        widened_profiles = profiles | {
+            key: clock_profile for key, (clock_profile, _) in possible_steps.items()
+        }
         shifts = {}
         clocks = []
         for stream in self._streams:
-            dial = self._dials[stream]
-            own = profile(dial, doubted)
+            time_base = self._dials[stream]
+            clock_profile = profile(time_base, widened_profiles)
             if self._follows_uptime(stream):
-                own = Profile(own.intervals[-1:])
-            shifts.update({stretch.name: self._shift(stretch, own) for stretch in stream.stretches})
-            clocks.append(told(stream, dial, profile(dial, profiles), known_by))
-        said = *contradictions(placed, seen, widened), *(why for _, why in doubts.values() if why)
-        return Settled(shifts, clocks, (*said, *assumed))
+                clock_profile = Profile(clock_profile.intervals[-1:])
+            shifts.update({stretch.name: self._shift(stretch, clock_profile) for stretch in stream.stretches})
+            clocks.append(told(stream, time_base, profile(time_base, profiles), evidence))
+        warnings = (
+            *contradictions(placement, constraints, widened),
+            *(reason for _, reason in possible_steps.values() if reason),
+        )
+        return Settled(shifts, clocks, (*warnings, *assumed))
 
     def _follows_uptime(self, stream: Stream) -> bool:
         """Return whether a Talos log reports a clock step that its own timestamps do not show.
@@ -86,15 +95,15 @@ class ClockSolver:
         (stretch,) = stream.stretches
         return any(
             not any(
-                abs(gap.after - at.seconds) <= LEAP_S and gap.after - gap.before >= by - 1
+                abs(gap.after - reading.seconds) <= LEAP_S and gap.after - gap.before >= step_s - 1
                 for gap in stretch.silences
             )
-            for at, by in self._ledger.steps
-            if at.stretch is stretch and abs(by) > LEAP_S
+            for reading, step_s in self._ledger.steps
+            if reading.stretch is stretch and abs(step_s) > LEAP_S
         )
 
     def _clock(self, stream: Stream) -> str:
-        """Gives the clock that made a stream's stamps: that of its machine; where that is not known, its source's."""
+        """Name a stream's clock after its machine, or after its source if the machine is unknown."""
         stream = self._ledger.members.get(stream.machine, stream)
         if stream.machine == UTC:
             return UTC
@@ -103,7 +112,7 @@ class ClockSolver:
     def _profiles(
         self, placed: Placed, found: Mapping[Era, Interval], seen: Sequence[Agreement]
     ) -> dict[Key, Profile]:
-        """Gives how far each clock is off that others tell something of."""
+        """Build the offset profile of each clock that is linked to others."""
         profiles = {}
         for key in sorted({key for key, _ in found if key != TRUE[0]}):
             cuts = placed.cuts.get(key, ())
@@ -113,15 +122,19 @@ class ClockSolver:
                 Cut(*self._readings[key[0]].narrowed(cut.before, cut.after, middles[n] - middles[n + 1]))
                 for n, cut in enumerate(cuts)
             ]
-            profiles[key] = own = Profile(intervals, tuple(narrowed))
-            if not key[1]:  # where the zone is not sure, an offset may be one
-                profiles[key] = with_its_ends(key, own, self._readings[key[0]], seen, placed.cuts, found)
+            profiles[key] = clock_profile = Profile(intervals, tuple(narrowed))
+            if not key[1]:  # with an assumed zone, the offset may just be the zone error
+                profiles[key] = with_its_ends(
+                    key, clock_profile, self._readings[key[0]], seen, placed.cuts, found
+                )
         return profiles
 
     def _shift(self, stretch: Stretch, own: Profile) -> Shift:
-        """Gives what turns the stamps of a stretch into true time."""
+        """Restrict a clock's profile to one stretch and express it in that stretch's raw timestamps."""
         base = self._readings[self._dials[stretch.stream].clock].place(stretch, 0.0)
         first = sum(cut.after <= stretch.low + base for cut in own.cuts)
         last = max(first, sum(cut.before < stretch.high + base for cut in own.cuts))
-        intervals = tuple((a + stretch.shift, b + stretch.shift) for a, b in own.intervals[first : last + 1])
+        intervals = tuple(
+            (low + stretch.shift, high + stretch.shift) for low, high in own.intervals[first : last + 1]
+        )
         return Shift(intervals, tuple((cut.before - base, cut.after - base) for cut in own.cuts[first:last]))

@@ -1,4 +1,4 @@
-"""Stamps in the order in which they were written: where a day, a year or a clock turns, whatever day or year it is."""
+"""Split timestamp sequences at date rollovers and clock jumps, before their year and zone are known."""
 
 from __future__ import annotations
 
@@ -13,32 +13,32 @@ if TYPE_CHECKING:
     import numpy as np
 
 OUT_OF_ORDER_S = 5.0
-"""Lines of several writers stand that much out of order in one file."""
+"""How far out of order lines can be in a file with several writers."""
 ONE_WRITER = {"etcd": 1.0}
-"""The same for programs that stamp a line as they write it."""
+"""Tighter limits for programs that timestamp each line as they write it."""
 ASIDE_S = 5.0
 """The largest difference between two timestamps of one line, apart from the time zone."""
 SILENCE_S = 60.0
-"""How long a log may have said nothing around a step of its clock."""
+"""How long a log may be idle around a clock step."""
 LEAP_S = 5.0
-"""A silence that a step may hide in."""
+"""The shortest gap that is recorded as a possible forward step."""
 HOUR_S = 3600.0
-"""Summer time begins with an hour that is in no log."""
+"""The gap left by the start of daylight saving time."""
 MOST_BACKS = 8
-"""A file in which time runs back more often is no log in the order of time."""
+"""A stream with more backward jumps is treated as unordered."""
 MOST_SILENCES = 8
 MOST_STRETCHES = 2_000
 _MARCH = in_year(60 * DAY_S, LEAP_YEAR)
-"""From here on a date of `LEAP_YEAR` is one day further on in other years."""
+"""From 1 March, dates parsed in `LEAP_YEAR` need a shift that differs by one day in common years."""
 
 
 def dated(seconds: float, year: int) -> float:
-    """Gives the instant of a stamp without a year, in that year or the nearest that calendars have."""
+    """Return the Unix time of a yearless timestamp in `year`, clamped to years 1 to 9999."""
     return in_year(seconds, min(max(year, 1), 9999))
 
 
 class Silence(NamedTuple):
-    """Two stamps that follow on each other, far apart."""
+    """Two consecutive timestamps that are far apart."""
 
     before: float
     after: float
@@ -46,11 +46,16 @@ class Silence(NamedTuple):
 
 @dataclass(eq=False, slots=True)
 class Stretch:
-    """Stamps of a stream that one and the same shift turns into what the clock read, in UTC.
+    """Consecutive timestamps of a stream that one shift converts to the clock's UTC reading.
 
-    `back` counts how often time had run back before it, `turn` the midnights or New Years. `low` and `high` are the
-    earliest and the latest stamp. `zone_s` is by how much its stamps are ahead of the clock's UTC: None until it is
-    known; for stamps without a date the days are in it too.
+    Attributes
+    ----------
+    low, high
+        The earliest and latest timestamps.
+    backward_jumps, rollovers
+        The number of backward jumps, and of day or year rollovers, earlier in the stream.
+    zone_s
+        The UTC offset, or None until resolved. For timestamps without a date, it includes the day shift.
     """
 
     stream: Stream = field(repr=False)
@@ -66,30 +71,37 @@ class Stretch:
 
     @property
     def shift(self) -> float:
-        """What is added to a stamp for what its clock read, in UTC (as far as the zone is known)."""
-        lacks = self.stream.lacks
+        """Seconds to add to a timestamp to get the clock's UTC reading, given the zone resolved so far."""
+        missing = self.stream.lacks
         zone = self.zone_s or 0.0
-        if lacks == "year":
+        if missing == "year":
             return dated(self.low, (self.stream.year or LEAP_YEAR) + self.turn) - self.low - zone
-        return self.turn * DAY_S - zone if lacks == "date" else -zone
+        return self.turn * DAY_S - zone if missing == "date" else -zone
 
     def silent(self, before: float, after: float) -> None:
-        """Keeps a silence, if it is among the longest."""
+        """Keep a gap if it is among the `MAX_GAPS` longest."""
         if after - before < self.shortest:
             return
         self.silences.append(Silence(before, after))
         if len(self.silences) > MOST_SILENCES:
-            self.silences.remove(min(self.silences, key=lambda one: one.after - one.before))
-            self.shortest = min(one.after - one.before for one in self.silences)
+            self.silences.remove(min(self.silences, key=lambda gap: gap.after - gap.before))
+            self.shortest = min(gap.after - gap.before for gap in self.silences)
 
 
 @dataclass(eq=False, slots=True)
 class Stream:
-    """The stamps of one shape in one source, made by one machine's clock.
+    """The timestamps of one format in one source, written by one machine's clock.
 
-    `printed` tells that a host, a collector or a viewer put them before the lines of others: in its own zone, which
-    may be any. `year` is the year of the first stretch, where the stamps have none. `aside` is how far apart the last
-    stamps of a line were, its own and the one around it, and `asides` counts them.
+    Attributes
+    ----------
+    lacks
+        The field missing from the timestamps: ``zone``, ``year``, ``date`` or none.
+    host_added
+        A host, collector or log viewer prefixed the timestamps, in its own arbitrary zone.
+    year
+        The year of the first stretch, for timestamps without one.
+    pair_difference_s, pair_count
+        For lines with an inner and an outer timestamp: the last sampled difference and the line count.
     """
 
     source: str
@@ -118,82 +130,87 @@ class Stream:
         return True
 
     def read(self, seconds: float, line: int, lines: int = 1) -> Stretch:
-        """Gives the stretch that a stamp is of. Stamps must come in the order of their lines.
+        """Add the next timestamp in line order and return its stretch.
 
-        `line` and `lines` are the place of the record that has the stamp: documents need not be in the order of time.
+        `line` and `lines` are the record's first line and length. Multi-line documents need not be chronological.
         """
         if not self.stretches:
             return self._begin(seconds, line, 0, 0)
-        now = self.now
-        ahead = seconds - self.last
-        if 0 <= ahead < LEAP_S and seconds < self.end:
+        current = self.now
+        delta_s = seconds - self.last
+        if 0 <= delta_s < LEAP_S and seconds < self.end:
             self.last = seconds
-            return now
+            return current
         slack = OUT_OF_ORDER_S if self.printed else ONE_WRITER.get(self.program, OUT_OF_ORDER_S)
-        if -slack <= ahead < 0:
+        if -slack <= delta_s < 0:
             return self._stray(seconds)
         before = self._before
         if before is not None and abs(seconds - before.high) <= slack:
             return before
-        turned = self._turned(ahead)
-        if turned:
-            return self._begin(seconds, line, now.back, now.turn + turned)
-        if ahead < 0:
-            if lines > 1 or line <= now.line or now.back >= MOST_BACKS:
+        rollover = self._turned(delta_s)
+        if rollover:
+            return self._begin(seconds, line, current.back, current.turn + rollover)
+        if delta_s < 0:
+            if lines > 1 or line <= current.line or current.back >= MOST_BACKS:
                 self.unordered = True
                 return self._stray(seconds)
-            return self._begin(seconds, line, now.back + 1, now.turn)
-        now.silent(self.last, seconds)
-        if seconds >= self.end or (self.lacks and ahead >= HOUR_S):
-            return self._begin(seconds, line, now.back, now.turn)
+            return self._begin(seconds, line, current.back + 1, current.turn)
+        current.silent(self.last, seconds)
+        if seconds >= self.end or (self.lacks and delta_s >= HOUR_S):
+            return self._begin(seconds, line, current.back, current.turn)
         self.last = seconds
-        return now
+        return current
 
     def read_many(self, seconds: np.ndarray, lines: np.ndarray) -> tuple[list[Stretch], list[int]]:
-        """Gives what `read` does for each of many stamps, as stretches and how many in a row are of each."""
-        ahead = seconds[1:] - seconds[:-1]
-        odd = [*(((ahead < 0) | (ahead >= LEAP_S)).nonzero()[0] + 1).tolist(), len(seconds)]
-        found = []
+        """Apply `read` to an array. Return the stretches and the number of consecutive timestamps in each."""
+        delta_s = seconds[1:] - seconds[:-1]
+        is_jump = (delta_s < 0) | (delta_s >= LEAP_S)
+        jump_indices = [*(is_jump.nonzero()[0] + 1).tolist(), len(seconds)]
+        stretches = []
         counts = []
-        place = 0
-        while place < len(seconds):
-            stretch = self.read(seconds.item(place), lines.item(place))
-            end = place + 1
-            usual = odd[bisect_right(odd, place)]
-            if usual > end and stretch is self.now and self.last == seconds[place]:
-                end += int(seconds[end:usual].searchsorted(self.end))
+        index = 0
+        while index < len(seconds):
+            stretch = self.read(seconds.item(index), lines.item(index))
+            end = index + 1
+            next_jump = jump_indices[bisect_right(jump_indices, index)]
+            if next_jump > end and stretch is self.now and self.last == seconds[index]:
+                end += int(seconds[end:next_jump].searchsorted(self.end))
                 self.last = seconds.item(end - 1)
-            found.append(stretch)
-            counts.append(end - place)
-            place = end
-        return found, counts
+            stretches.append(stretch)
+            counts.append(end - index)
+            index = end
+        return stretches, counts
 
     def afresh(self) -> None:
-        """Forgets the year and the zones that were found, so that they can be found again."""
+        """Clear the inferred year and zones so that they can be resolved again."""
         self.year = None
         for stretch in self.stretches:
             stretch.zone_s = None
 
     def close(self) -> None:
-        """Says that nothing more will come for now: the stretch that is open has its last stamp."""
+        """Extend the current stretch to the last timestamp. More timestamps can still be added."""
         if self.stretches:
             self.now.high = max(self.now.high, self.last)
 
     def _stray(self, seconds: float) -> Stretch:
-        now = self.now
+        current = self.now
         if self.unordered:
-            now.high = max(now.high, self.last)
+            current.high = max(current.high, self.last)
             self.last = seconds
-        now.low = min(now.low, seconds)
-        return now
+        current.low = min(current.low, seconds)
+        return current
 
     def _turned(self, ahead: float) -> int:
-        """Tells by how many days or years a stamp is further on than it looks."""
+        """Return 1 if a jump wraps into the next day or year, -1 for the previous one, and otherwise 0."""
         if self.lacks == "year":
-            return -1 if ahead > 183 * DAY_S else 1 if ahead < -183 * DAY_S else 0
-        if self.lacks == "date":
-            return -1 if ahead > DAY_S - HOUR_S else 1 if ahead < -HOUR_S else 0
-        return 0
+            max_forward_s = max_backward_s = 183 * DAY_S
+        elif self.lacks == "date":
+            max_forward_s, max_backward_s = DAY_S - HOUR_S, HOUR_S
+        else:
+            return 0
+        if ahead > max_forward_s:
+            return -1
+        return 1 if ahead < -max_backward_s else 0
 
     def _begin(self, seconds: float, line: int, back: int, turn: int) -> Stretch:
         self.close()

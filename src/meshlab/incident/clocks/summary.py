@@ -1,4 +1,4 @@
-"""What a person is told of the clocks: how far off, how that is known, and which lines contradict each other."""
+"""Describe each clock's offset, the evidence for it, and contradictions between log lines."""
 
 from __future__ import annotations
 
@@ -17,32 +17,35 @@ from meshlab.incident.clocks.streams import Stream
 from meshlab.incident.parse.timestamps import DAY_S
 
 EVEN_ODDS = 0.5
-"""It takes more than this to say which of two clocks is right."""
+"""With a smaller difference in penalty, the choice of reference clock is reported as ambiguous."""
 LITTLE_S = 0.5
-"""Bounds that miss each other by less are of no note."""
 
 
 def told(stream: Stream, dial: TimeBase, own: Profile, proofs: Mapping[Key, Link]) -> ClockSummary:
-    """Gives what is known of the clock of a stream."""
+    """Summarize the offset, steps and evidence of a stream's clock."""
     zone_s = stream.stretches[0].zone_s or 0.0
     zone_s -= round(zone_s / DAY_S) * DAY_S
     low, high = own.intervals[0]
     steps = tuple(
-        Step(cut.after % FAR + (c + d) / 2, (a - d, b - c))
-        for cut, (a, b), (c, d) in zip(own.cuts, own.intervals, own.intervals[1:], strict=False)
-        if not (a <= c <= d <= b or c <= a <= b <= d)  # otherwise the step is only a possibility
+        Step(cut.after % FAR + (new_low + new_high) / 2, (old_low - new_high, old_high - new_low))
+        for cut, (old_low, old_high), (new_low, new_high) in zip(
+            own.cuts, own.intervals, own.intervals[1:], strict=False
+        )
+        if not (
+            old_low <= new_low <= new_high <= old_high or new_low <= old_low <= old_high <= new_high
+        )  # otherwise the step is only a possibility
     )
-    how = dial.how
-    why = dial.why
-    own_proof = proofs.get(dial.key)
-    proof = proofs.get((dial.clock, 0))
-    if own_proof is not None and dial.apart:
-        how = _how(own_proof)
-        why = _cited(own_proof)
-    elif proof is not None:
-        how = how if dial.apart or how == "given" else _how(proof)
-        why = f"{why}; {_cited(proof)}"
-    return ClockSummary(stream.stretches[0].name, (low - zone_s, high - zone_s), steps, how, why)
+    method = dial.how
+    reason = dial.why
+    zone_evidence = proofs.get(dial.key)
+    evidence = proofs.get((dial.clock, 0))
+    if zone_evidence is not None and dial.apart:
+        method = _how(zone_evidence)
+        reason = _cited(zone_evidence)
+    elif evidence is not None:
+        method = method if dial.apart or method == "given" else _how(evidence)
+        reason = f"{reason}; {_cited(evidence)}"
+    return ClockSummary(stream.stretches[0].name, (low - zone_s, high - zone_s), steps, method, reason)
 
 
 def _how(proof: Link) -> str:
@@ -50,24 +53,26 @@ def _how(proof: Link) -> str:
 
 
 def proofs(seen: Sequence[Agreement]) -> dict[Key, Link]:
-    """Gives the best that is known of each clock: what was measured, before laws, before habits."""
-    found: dict[Key, Link] = {}
-    for one in sorted(seen, key=lambda one: (one.proof.weight == 1, one.proof.lag)):
-        if one.one != one.other:
-            found.setdefault(one.one, one.proof)
-            found.setdefault(one.other, one.proof)
-    return found
+    """Return the strongest link for each clock: measurements first, then causal order, then heuristics."""
+    best: dict[Key, Link] = {}
+    for constraint in sorted(
+        seen, key=lambda constraint: (constraint.proof.weight == 1, constraint.proof.lag)
+    ):
+        if constraint.one != constraint.other:
+            best.setdefault(constraint.one, constraint.proof)
+            best.setdefault(constraint.other, constraint.proof)
+    return best
 
 
 def contradictions(
     placed: Placed, seen: Sequence[Agreement], widened: Sequence[Widened[Era]]
 ) -> Iterator[str]:
-    """Gives what cannot all be true, line by line, and what was made of it."""
+    """Yield a message for each conflict, citing the lines and the resolution."""
     for key, cuts in sorted(placed.cuts.items()):
         spans = sorted(
-            (*_span(one, key), _cited(one.proof), _cited(one.last))
-            for one in seen
-            if key in (one.one, one.other)
+            (*_span(constraint, key), _cited(constraint.proof), _cited(constraint.last))
+            for constraint in seen
+            if key in (constraint.one, constraint.other)
         )
         for cut in cuts:
             before = [last for _, end, _, last in spans if end <= cut.before]
@@ -76,26 +81,31 @@ def contradictions(
                 yield f"{before[-1]} - contradicts {after[0]}: the clock of {key[0]} was stepped in between"
     for group in placed.groups:
         yield from _undecided(group)
-    for one, cost in placed.broken:
-        if one.one != one.other and cost >= one.proof.weight > 1:
-            yield f"{_cited(one.proof)} - contradicts the other evidence and was ignored"
-    cited = {ends(one, placed.cuts): _cited(one.proof) for one in seen}
-    for around, by in widened:
-        lines = [cited[pair] for a, b in around for pair in ((a, b), (b, a)) if pair in cited]
-        if by > LITTLE_S and len(lines) > 1:
-            yield f"{lines[0]} - contradicts {lines[1]} by {by:.1f} s: either may be right"
+    for constraint, cost in placed.broken:
+        if constraint.one != constraint.other and cost >= constraint.proof.weight > 1:
+            yield f"{_cited(constraint.proof)} - contradicts the other evidence and was ignored"
+    cited = {ends(constraint, placed.cuts): _cited(constraint.proof) for constraint in seen}
+    for cycle, excess_s in widened:
+        lines = [cited[pair] for a, b in cycle for pair in ((a, b), (b, a)) if pair in cited]
+        if excess_s > LITTLE_S and len(lines) > 1:
+            yield f"{lines[0]} - contradicts {lines[1]} by {excess_s:.1f} s: either may be right"
 
 
 def _undecided(group: Mapping[Era, float]) -> Iterator[str]:
-    """Says that clocks differ and that it is as likely that others are right than those that are taken to be."""
-    (odd, place), *others = true_times(group)
-    for other_odd, other in others:
-        if other_odd < odd + EVEN_ODDS:
-            right, instead = (
-                ", ".join(sorted({key[0] for (key, _), at in group.items() if abs(at - where) <= NEARLY_S}))
-                for where in (place, other)
+    """Yield a warning if other clocks are about as likely to be correct as the chosen reference."""
+    (penalty, reference), *others = true_times(group)
+    for other_penalty, other in others:
+        if other_penalty < penalty + EVEN_ODDS:
+            trusted, alternatives = (
+                ", ".join(
+                    sorted(
+                        {key[0] for (key, _), offset in group.items() if abs(offset - candidate) <= NEARLY_S}
+                    )
+                )
+                for candidate in (reference, other)
             )
-            yield f"reference clock: {right}; {instead} differs by {abs(place - other):.0f} s and may be correct"
+            difference_s = abs(reference - other)
+            yield f"reference clock: {trusted}; {alternatives} differs by {difference_s:.0f} s and may be correct"
 
 
 def _span(one: Agreement, key: Key) -> tuple[float, float]:
@@ -103,6 +113,6 @@ def _span(one: Agreement, key: Key) -> tuple[float, float]:
 
 
 def _cited(link: Link) -> str:
-    """Gives a link with its two lines, or with the one that has both."""
+    """Format a link's reason with its one or two locations."""
     places = dict.fromkeys((link.first.place, link.then.place))
     return f"{link.why} ({', '.join(places)})"

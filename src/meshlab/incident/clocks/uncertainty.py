@@ -1,8 +1,10 @@
-"""Beyond what a clock saw with others it may have been set, and nobody can tell: its lines then get both times.
+"""Widen clock offsets to cover steps that no other clock could confirm or rule out.
 
-Three things raise the doubt. Its log runs back. It is silent, and goes on only when the logs of the others
-have ended, although they still wrote as it fell silent: logs that were saved together end together. Or it is off by so
-little that a step from the right time, or to it, leaves no trace in a log.
+A step is considered possible in three cases:
+
+- The log jumps backward.
+- The log pauses and resumes only after the others end. Logs saved together should end together.
+- The offset is so small that a step from or to the correct time would leave no trace.
 """
 
 from __future__ import annotations
@@ -18,74 +20,102 @@ from meshlab.incident.clocks.solver.steps import Cut
 from meshlab.incident.clocks.streams import LEAP_S, SILENCE_S
 
 PARTNERS = 2
-"""So many other logs must end in a silence; one alone may have been cut short."""
+"""How many other logs must end during a gap. A single log may simply be truncated."""
 _JUST_S = 1e-3
 
 
 def with_its_doubts(
     key: Key, profiles: Mapping[Key, Profile], readings: Mapping[str, Readings], seen: Sequence[Agreement]
 ) -> tuple[Profile, str]:
-    """Gives a clock's profile with steps that may be of 0 s where it is in doubt; and why, if its log shows it."""
-    own = profiles[key]
-    shared = [one for one in seen if one.sure and one.one != one.other and key in (one.one, one.other)]
+    """Return a profile that allows for unconfirmed steps, and a warning if the log suggests one."""
+    clock_profile = profiles[key]
+    shared = [
+        constraint
+        for constraint in seen
+        if constraint.sure
+        and constraint.one != constraint.other
+        and key in (constraint.one, constraint.other)
+    ]
     if not shared:
-        return own, ""
-    spans = [one.span if one.one == key else one.other_span for one in shared]
-    places = [place for span in (*spans, *own.cuts) for place in span]
-    first = min(places)
-    last = max(places)
-    own = _with_what_was_left_out(key, own, profiles, shared)
-    if not own.cuts and readings[key[0]].ran_back and (either := _or_right(own.intervals[0])):
-        own = Profile((either,))
-    if head := _or_right(own.intervals[0]):
-        own = Profile((head, *own.intervals), (Cut(first - _JUST_S, first), *own.cuts))
-    if tail := _or_right(own.intervals[-1]):
-        own = Profile((*own.intervals, tail), (*own.cuts, Cut(last, last + _JUST_S)))
-    others = (one for one in profiles if one[0] != key[0] and not one[1])
-    ends = [readings[one[0]].end % FAR + profiles[one].intervals[-1][1] for one in others]
-    low, high = own.intervals[-1]
+        return clock_profile, ""
+    spans = [constraint.span if constraint.one == key else constraint.other_span for constraint in shared]
+    positions = [position for span in (*spans, *clock_profile.cuts) for position in span]
+    first = min(positions)
+    last = max(positions)
+    clock_profile = _with_what_was_left_out(key, clock_profile, profiles, shared)
+    if (
+        not clock_profile.cuts
+        and readings[key[0]].ran_back
+        and (either := _or_right(clock_profile.intervals[0]))
+    ):
+        clock_profile = Profile((either,))
+    if head := _or_right(clock_profile.intervals[0]):
+        clock_profile = Profile(
+            (head, *clock_profile.intervals), (Cut(first - _JUST_S, first), *clock_profile.cuts)
+        )
+    if tail := _or_right(clock_profile.intervals[-1]):
+        clock_profile = Profile(
+            (*clock_profile.intervals, tail), (*clock_profile.cuts, Cut(last, last + _JUST_S))
+        )
+    others = (other for other in profiles if other[0] != key[0] and not other[1])
+    ends = [readings[other[0]].end % FAR + profiles[other].intervals[-1][1] for other in others]
+    low, high = clock_profile.intervals[-1]
     for before, after in readings[key[0]].turns_after(last):
-        began = before % FAR + low
-        went_on = after % FAR + low
-        if went_on < began:
-            both = (low, high + began - went_on + SILENCE_S)
-            why = f"jumps back by {began - went_on:.0f} s"
-        elif len(ends) >= PARTNERS and all(began - NEAR_S <= end < went_on for end in ends):
-            both = (low + began - went_on, high)
-            why = f"resumes {went_on - max(ends):.0f} s after the other logs end"
+        paused_at = before % FAR + low
+        resumed_at = after % FAR + low
+        if resumed_at < paused_at:
+            widened = (low, high + paused_at - resumed_at + SILENCE_S)
+            reason = f"jumps back by {paused_at - resumed_at:.0f} s"
+        elif len(ends) >= PARTNERS and all(paused_at - NEAR_S <= end < resumed_at for end in ends):
+            widened = (low + paused_at - resumed_at, high)
+            reason = f"resumes {resumed_at - max(ends):.0f} s after the other logs end"
         else:
             continue
-        said = f"the log of {key[0]} {why}: its clock may have been stepped, so later times are less certain"
-        return Profile((*own.intervals, both), (*own.cuts, Cut(max(before, last + _JUST_S), after))), said
-    return own, ""
+        warning = (
+            f"the log of {key[0]} {reason}: its clock may have been stepped, so later times are less certain"
+        )
+        return Profile(
+            (*clock_profile.intervals, widened),
+            (*clock_profile.cuts, Cut(max(before, last + _JUST_S), after)),
+        ), warning
+    return clock_profile, ""
 
 
 def _with_what_was_left_out(
     key: Key, own: Profile, profiles: Mapping[Key, Profile], shared: Sequence[Agreement]
 ) -> Profile:
-    """Gives a profile without steps wide enough for a small one that too few votes spoke of.
+    """Widen a profile without steps to cover a small step that too few Raft votes support.
 
-    A vote that seems late is taken for late, unless the clock is off anyway; one before its request never is right.
+    A late vote counts as a delay unless the clock is already skewed. A vote before its request always implies skew.
     """
     if own.cuts:
         return own
-    (low, high), middle = own.intervals[0], sum(own.intervals[0]) / 2
-    for one in shared:
-        other = profiles.get(one.other if one.one == key else one.one)
-        if other is None or other.cuts or one.slack > CLOSE_SLACK_S:
+    low, high = own.intervals[0]
+    middle = sum(own.intervals[0]) / 2
+    for constraint in shared:
+        other = profiles.get(constraint.other if constraint.one == key else constraint.one)
+        if other is None or other.cuts or constraint.slack > CLOSE_SLACK_S:
             continue
-        way = 1 if one.other == key else -1
-        apart = way * (middle - sum(other.intervals[0]) / 2)
-        by = way * (one.guess - apart)
-        early = not one.low.bound - one.slack <= apart <= one.high.bound + one.slack
-        if one.cost(apart) and abs(by) <= LEAP_S + one.slack and (early or _or_right(own.intervals[0])):
-            low = min(low, own.intervals[0][0] + by)
-            high = max(high, own.intervals[0][1] + by)
+        sign = 1 if constraint.other == key else -1
+        difference_s = sign * (middle - sum(other.intervals[0]) / 2)
+        step_s = sign * (constraint.guess - difference_s)
+        early = (
+            not constraint.low.bound - constraint.slack
+            <= difference_s
+            <= constraint.high.bound + constraint.slack
+        )
+        if (
+            constraint.cost(difference_s)
+            and abs(step_s) <= LEAP_S + constraint.slack
+            and (early or _or_right(own.intervals[0]))
+        ):
+            low = min(low, own.intervals[0][0] + step_s)
+            high = max(high, own.intervals[0][1] + step_s)
     return Profile(((low, high),))
 
 
 def _or_right(offset: Interval) -> Interval | None:
-    """Gives an offset that no log would show a step of, together with none at all."""
+    """Extend an offset to include zero if a step of that size would be invisible. Otherwise return None."""
     low, high = offset
     if RIGHT_S < min(abs(low), abs(high)) <= LEAP_S and low * high > 0:
         return min(low, -RIGHT_S), max(high, RIGHT_S)

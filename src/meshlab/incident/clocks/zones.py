@@ -1,4 +1,4 @@
-"""The zone that a user gives, ``+02:00`` or ``Europe/Berlin``, and by how much local time is ahead of UTC in it."""
+"""Parse user-supplied time zones such as ``+02:00`` and ``Europe/Berlin``."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from meshlab.incident.parse.timestamps import offset
 from meshlab.model import InputError
 
 QUARTER_S = 900.0
-"""All zones are ahead of UTC by a multiple of this."""
+"""Every UTC offset is a multiple of a quarter hour."""
 EASTMOST_S = 14 * 3600.0
 WESTMOST_S = -12 * 3600.0
 
 Zone = Callable[[float, bool], float]
-"""Gives by how many seconds a local time is ahead of UTC; for an hour that comes twice, the first or the `second`."""
+"""Maps a local time to its UTC offset in seconds. The flag selects the second occurrence of a repeated hour."""
 
 
 def zone(name: str) -> Zone | None:
-    """Gives the zone of a name; None for no name.
+    """Parse a zone name or UTC offset. Return None for an empty string.
 
     Raises
     ------
@@ -32,7 +32,7 @@ def zone(name: str) -> Zone | None:
     if re.fullmatch(r"Z|UTC|[+-]\d\d:?\d\d", name):
         fixed = offset(name)
         if WESTMOST_S <= fixed <= EASTMOST_S and not fixed % QUARTER_S:
-            return lambda local, second: fixed
+            return lambda local, fold: fixed
     else:
         try:
             return _named(ZoneInfo(name))
@@ -46,14 +46,13 @@ def zone(name: str) -> Zone | None:
 
 
 def _named(place: ZoneInfo) -> Zone:
-    def ahead(local: float, second: bool) -> float:
+    def get_utc_offset(local: float, second: bool) -> float:
         moment = datetime.fromtimestamp(local, UTC).replace(tzinfo=place, fold=int(second))
-        found = moment.utcoffset()
-        return found.total_seconds() if found else 0.0
+        utc_offset = moment.utcoffset()
+        return utc_offset.total_seconds() if utc_offset else 0.0
 
-    return ahead
+    return get_utc_offset
 
 
 def quarter(seconds: float) -> float:
-    """Gives the nearest multiple of a quarter of an hour."""
     return round(seconds / QUARTER_S) * QUARTER_S

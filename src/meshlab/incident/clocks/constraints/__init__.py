@@ -1,1 +1,1 @@
-"""Ways in which logs tell of time, each in a file of its own."""
+"""Extract clock constraints from log records. `interface` defines extractors and `table` registers them."""

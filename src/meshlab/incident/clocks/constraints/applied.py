@@ -1,7 +1,7 @@
-"""Raft: all members apply an entry of the log within a moment, be it a compaction or a change of the members.
+"""Link clocks through Raft entries that all members apply together: compactions and membership changes.
 
-etcd 3.3 to 3.6: storage/mvcc/index.go, kvstore_compaction.go, membership/cluster.go. A member that starts applies old
-changes again, long after the others.
+A starting member replays old changes long after the others. Messages are from etcd 3.3 to 3.6:
+storage/mvcc/index.go, kvstore_compaction.go, membership/cluster.go.
 """
 
 from __future__ import annotations
@@ -14,21 +14,21 @@ from meshlab.incident.clocks.streams import Stream
 from meshlab.incident.parse.parsers.interface import LogRecord
 
 APPLIED_S = 1.0
-"""Followers learn with the next heartbeat at the latest that an entry may be applied."""
+"""Followers learn of a commit by the next heartbeat."""
 COMPACTED_S = 5.0
-"""A compaction takes as long as a member's disk needs for it."""
+"""The duration of a compaction depends on the member's disk."""
 STARTS_S = 60.0
-"""After its start a member applies what was long applied; so it may when its log only begins."""
+"""Membership changes this soon after startup, or after the start of the log, may be replays."""
 MANY = 10_000
-"""Compactions, those of a month; of each further so many a tenth is looked at, by revision: the same in all logs."""
+"""About a month's worth. After each such batch, sample ten times fewer, by revision so that all logs agree."""
 _COMPACTION = re.compile(r"(compact tree index|store\.index: compact|finished scheduled compaction)\D*(\d+)")
 _BEFORE = len("finished scheduled ")
-"""It is looked for only near the word that is in all of them: that is much quicker."""
+"""Starting the search this far before the word "compact" is much faster than scanning the line."""
 _CHANGES = ("added-peer-id", "removed-remote-peer-id", "promoted-member-id", "updated-remote-peer-id")
 
 
 class Applied(Witness):
-    """Compactions by their revision, changes of members by their ids."""
+    """Match compactions by revision and membership changes by member ID."""
 
     kinds = ("membership",)
     program = "etcd"
@@ -47,9 +47,9 @@ class Applied(Witness):
             for change in _CHANGES:
                 if said.fields.get(change):
                     ledger.happened((f"{change} {said.fields[change]}",), at, APPLIED_S)
-        elif found := _COMPACTION.search(said.text, max(0, said.text.find("compact") - _BEFORE)):
-            within = COMPACTED_S if found[1].startswith("finished") else APPLIED_S
-            ledger.happened((f"{found[1]} {found[2]}",), at, within)
+        elif match := _COMPACTION.search(said.text, max(0, said.text.find("compact") - _BEFORE)):
+            within_s = COMPACTED_S if match[1].startswith("finished") else APPLIED_S
+            ledger.happened((f"{match[1]} {match[2]}",), at, within_s)
             self._taken += 1
             if self._taken % MANY == 0:
                 self.words = rf"compact\D*\d*{'0' * (self._taken // MANY)}\b|newRaft"

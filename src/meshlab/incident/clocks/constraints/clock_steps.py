@@ -1,7 +1,7 @@
-"""NTP daemons and Talos say when they set a clock, and by how much.
+"""Extract clock steps logged by NTP daemons and Talos.
 
-ntpd (``clock_step -28821.440207 s``) says it before it does it; chronyd (``System clock was stepped by …``), ntpdate
-and Talos (``adjusting time (jump) by …``) say it after.
+ntpd logs before stepping (``clock_step -28821.440207 s``). chronyd (``System clock was stepped by …``), ntpdate
+and Talos (``adjusting time (jump) by …``) log afterwards.
 """
 
 from __future__ import annotations
@@ -13,13 +13,13 @@ from meshlab.incident.parse.parsers.interface import LogRecord
 
 
 class Settings(Witness):
-    """A clock that was set: right before it was off by as much, right after it was not."""
+    """Record steps. The clock was off by the step's size before it and correct afterwards."""
 
     kinds = ("clock-step",)
 
     def look(self, said: LogRecord, at: Moment, ledger: Ledger) -> None:
         for name in ("by_s", "step", "offset"):
-            by = seconds(said.fields.get(name))
-            if by:
-                ledger.stepped(at, by)
+            step_s = seconds(said.fields.get(name))
+            if step_s:
+                ledger.stepped(at, step_s)
                 return

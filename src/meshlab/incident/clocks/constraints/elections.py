@@ -1,6 +1,6 @@
-"""Raft: votes are given after they are asked for, and a leader is elected before others say that it leads.
+"""Link clocks through Raft elections: votes follow requests, and a leader wins before others report it.
 
-The words are those of etcd-io/raft 3.3 to 3.6 (raft.go, node.go); hashicorp/raft says the same by kind and term.
+Patterns match etcd-io/raft 3.3 to 3.6 (raft.go, node.go). hashicorp/raft records are matched by kind and term.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.timestamps import DAY_S
 
 ANSWERED_S = 1.0
-"""A vote is asked for and given as fast as the network and a disk are."""
+"""A vote is delayed only by the network and a disk write."""
 HEARD_S = 3.0
-"""Who took part in an election hears at once who won it. Others may have been away, or have just started."""
+"""Participants learn the result promptly. Other members may have been down or may have just started."""
 _ASKS = re.compile(r"([0-9a-f]+) became candidate at term (\d+)")
 _GIVES = re.compile(r"([0-9a-f]+) \[logterm: [^]]*\] cast MsgVote for ([0-9a-f]+) .*at term (\d+)")
 _GETS = re.compile(r"([0-9a-f]+) received MsgVoteResp from ([0-9a-f]+) at term (\d+)")
@@ -24,7 +24,7 @@ _IS_ASKED = re.compile(r"received a MsgVote message with higher term from ([0-9a
 
 
 class Elections(Witness):
-    """Campaigns, votes and leaders, by their terms."""
+    """Match campaigns, votes and leaders by Raft term."""
 
     kinds = ("election", "leader-known", "campaign", "follower")
     program = "etcd"
@@ -47,27 +47,27 @@ class Elections(Witness):
         if said.kind == "election":
             ledger.begun(leads(said.program, member, term), 0, at)
         elif said.kind == "leader-known" and said.fields.get("leader") != member:
-            late = HEARD_S if self._took_part.get(stream) == term else DAY_S
-            ledger.begun(leads(said.program, str(said.fields.get("leader", "")), term), 1, at, late)
-        elif said.kind == "campaign" and (asks := _ASKS.search(said.text)):
-            ledger.begun((f"{asks[1]} asks for votes", int(asks[2])), 0, at)
-            self._took_part[stream] = int(asks[2])
+            max_delay_s = HEARD_S if self._took_part.get(stream) == term else DAY_S
+            ledger.begun(leads(said.program, str(said.fields.get("leader", "")), term), 1, at, max_delay_s)
+        elif said.kind == "campaign" and (campaign := _ASKS.search(said.text)):
+            ledger.begun((f"{campaign[1]} asks for votes", int(campaign[2])), 0, at)
+            self._took_part[stream] = int(campaign[2])
 
     def _vote(self, text: str, at: Moment, ledger: Ledger) -> None:
-        if asked := _IS_ASKED.search(text):
-            ledger.begun((f"{asked[1]} asks for votes", int(asked[2])), 1, at, ANSWERED_S)
-            self._took_part[at.stretch.stream] = int(asked[2])
-        elif gives := _GIVES.search(text):
-            voter = gives[1]
-            candidate = gives[2]
-            term = int(gives[3])
+        if request := _IS_ASKED.search(text):
+            ledger.begun((f"{request[1]} asks for votes", int(request[2])), 1, at, ANSWERED_S)
+            self._took_part[at.stretch.stream] = int(request[2])
+        elif cast := _GIVES.search(text):
+            voter = cast[1]
+            candidate = cast[2]
+            term = int(cast[3])
             ledger.begun((f"{candidate} asks for votes", term), 1, at, ANSWERED_S)
             ledger.begun((f"{voter} votes for {candidate}", term), 0, at)
             self._took_part[at.stretch.stream] = term
-        elif (gets := _GETS.search(text)) and gets[1] != gets[2]:
-            ledger.begun((f"{gets[2]} votes for {gets[1]}", int(gets[3])), 1, at, ANSWERED_S)
+        elif (received := _GETS.search(text)) and received[1] != received[2]:
+            ledger.begun((f"{received[2]} votes for {received[1]}", int(received[3])), 1, at, ANSWERED_S)
 
 
 def leads(program: str, leader: str, term: int) -> Thing:
-    """Gives the leadership of a term. Only etcd names its members alike everywhere."""
+    """Return the event key for a term's leader. Only etcd uses the same member IDs in every log."""
     return f"the leader of term {term}", leader if program == "etcd" else program

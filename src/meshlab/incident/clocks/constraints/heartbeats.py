@@ -1,6 +1,6 @@
-"""Kubernetes takes a node for lost 40 to 50 s after its kubelet could renew its lease for the last time.
+"""Link clocks through node leases: Kubernetes marks a node Unknown 40 to 50 s after its last renewal.
 
-The API writes its moments in UTC, and a kubelet its log in whatever zone its machine has (kubernetes/kubernetes#92164).
+The API uses UTC, while the kubelet logs in its machine's zone (kubernetes/kubernetes#92164).
 """
 
 from __future__ import annotations
@@ -12,13 +12,15 @@ from meshlab.incident.clocks.observations import Ledger, Moment
 from meshlab.incident.parse.parsers.interface import LogRecord
 
 USUAL_S, NOTICED_S = 30.0, 60.0
-"""``--node-monitor-grace-period`` is 40 s, and 50 s since Kubernetes 1.32, from the last renewal on. The next one was
-due 10 s after that, and has failed when its time-out is over."""
+"""``--node-monitor-grace-period`` is 40 s (50 s since Kubernetes 1.32), counted from the last renewal.
+
+The next renewal is due 10 s later and is logged as failed when it times out.
+"""
 _LEASE = re.compile(r"/kube-node-lease/leases/([\w.-]+)")
 
 
 class Heartbeats(Witness):
-    """Nodes whose state became unknown, and the first renewal that failed before."""
+    """Match a NodeStatusUnknown event to the node's first failed lease renewal."""
 
     kinds = ("lease", "unhealthy")
 
@@ -28,6 +30,6 @@ class Heartbeats(Witness):
             if lease:
                 ledger.begun((f"{lease[1]} does not renew its lease",), 0, at)
         elif said.fields.get("reason") == "NodeStatusUnknown" and said.of:
-            begun = at._replace(seconds=at.seconds - USUAL_S)
+            estimated_failure = at._replace(seconds=at.seconds - USUAL_S)
             node = said.of.rpartition("/")[2]
-            ledger.begun((f"{node} does not renew its lease",), 1, begun, NOTICED_S)
+            ledger.begun((f"{node} does not renew its lease",), 1, estimated_failure, NOTICED_S)

@@ -1,4 +1,4 @@
-"""What a witness offers: it looks at what was said, and notes by what two clocks can be held against each other."""
+"""The interface for extracting clock constraints from log records."""
 
 from __future__ import annotations
 
@@ -10,17 +10,19 @@ from meshlab.incident.parse.parsers.interface import LogRecord
 
 
 class Witness(ABC):
-    """Knows one way in which logs tell of time. There is one for each incident: it may remember what it saw."""
+    """Extract one type of clock constraint. Each incident gets its own instance, which may keep state."""
 
     kinds: ClassVar[tuple[str, ...]] = ()
-    """The kinds of things that it looks at."""
+    """The record kinds to receive."""
     program: ClassVar[str] = ""
     words = ""
-    """It also looks at what `program` says that has no kind, where this pattern (of RE2 and `re` alike) is found in
-    it. The text may be the whole line as it stands in its file, without fields."""
+    """Also receive unclassified records of `program` that match this pattern, which must suit both RE2 and `re`.
+
+    Their text may be the raw line, with no parsed fields.
+    """
     undated: ClassVar[bool] = False
-    """Whether it also looks at what has no stamp; then only the clock of `at` counts."""
+    """Whether to also receive records without a timestamp."""
 
     @abstractmethod
     def look(self, said: LogRecord, at: Moment, ledger: Ledger) -> None:
-        """Notes what a line tells. `at` is its stamp; of what has none, only whose clock it is about."""
+        """Add a record's constraints to `observations`. For an undated record, `reading` only identifies the clock."""

@@ -1,9 +1,9 @@
-"""Two clocks held against each other by somebody: a machine's and an NTP server's, a member's and its peer's.
+"""Extract direct measurements of the offset between two clocks.
 
-A row of ``talosctl time`` has both times. NTP daemons, Talos and geth (p2p/discover/ntp.go) ask a server and say by how
-much they differ: daemons how much is missing, geth how much is too much. etcd (rafthttp/probing_status.go) warns where
-its own clock is more than a second ahead of a peer's, and says nothing of one that is behind. The node exporter's
-``node_time_seconds`` is a machine's time, and its stamp is Prometheus'.
+- ``talosctl time`` prints both the node's time and the NTP server's.
+- NTP daemons and Talos log how far the clock is behind; geth (p2p/discover/ntp.go) how far it is ahead.
+- etcd (rafthttp/probing_status.go) warns only when its clock is over a second ahead of a peer's.
+- The node exporter's ``node_time_seconds`` is the machine's time, timestamped by Prometheus.
 """
 
 from __future__ import annotations
@@ -16,18 +16,18 @@ from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.timestamps import signed_span
 
 ASKED_S = 0.5
-"""Between two answers to one question, at most."""
+"""The maximum time between the two readings of one query."""
 PROBED_S = 0.25
-"""Half the way there and back is taken off by the prober; what is left is what the ways differ by."""
+"""The prober subtracts half the round trip, so only path asymmetry remains."""
 SCRAPED_S = 2.0
-"""A scrape is stamped when it begins."""
+"""Prometheus timestamps a scrape at its start."""
 
 _MOST_S = 1e11
-"""What is more is no time: three thousand years."""
+"""About three thousand years."""
 
 
 class Measured(Witness):
-    """What one clock showed when another showed something else."""
+    """Record offsets measured against NTP servers, etcd peers and Prometheus."""
 
     kinds = ("clock", "sample")
     undated = True
@@ -43,35 +43,35 @@ class Measured(Witness):
         elif said.kind == "sample":
             self._scraped(said, at, ledger)
         else:
-            missing = seconds(fields.get("offset"))
-            ahead = seconds(fields.get("off", fields.get("clock-drift")))
+            behind_s = seconds(fields.get("offset"))
+            ahead_s = seconds(fields.get("off", fields.get("clock-drift")))
             peer = str(fields.get("peer") or fields.get("remote-peer-id") or "").lstrip("0")
-            if missing is not None:
-                self._beside_ntp(at, -missing if fields.get("way") == "fast" else missing, ledger)
-            elif ahead is not None and peer:
-                why = "clock drift measured between etcd peers"
-                ledger.differs(at, ledger.clock(peer), -ahead - PROBED_S, -ahead + PROBED_S, why)
-            elif ahead is not None:
-                self._beside_ntp(at, -ahead, ledger)
+            if behind_s is not None:
+                self._beside_ntp(at, -behind_s if fields.get("way") == "fast" else behind_s, ledger)
+            elif ahead_s is not None and peer:
+                reason = "clock drift measured between etcd peers"
+                ledger.differs(at, ledger.clock(peer), -ahead_s - PROBED_S, -ahead_s + PROBED_S, reason)
+            elif ahead_s is not None:
+                self._beside_ntp(at, -ahead_s, ledger)
 
     def _beside_ntp(self, at: Moment, missing: float, ledger: Ledger) -> None:
-        why = "offset measured against an NTP server"
-        ledger.differs(at, ledger.clock(UTC), missing - ASKED_S, missing + ASKED_S, why)
+        reason = "offset measured against an NTP server"
+        ledger.differs(at, ledger.clock(UTC), missing - ASKED_S, missing + ASKED_S, reason)
 
     def _scraped(self, said: LogRecord, at: Moment, ledger: Ledger) -> None:
         value = seconds(said.fields.get("value"))
         if said.fields.get("metric") == "node_time_seconds" and said.of and value:
-            more = value - at.seconds
+            ahead_s = value - at.seconds
             ledger.differs(
-                at, ledger.clock(said.of), more - SCRAPED_S, more, "node time scraped by Prometheus"
+                at, ledger.clock(said.of), ahead_s - SCRAPED_S, ahead_s, "node time scraped by Prometheus"
             )
 
 
 def seconds(value: Any) -> float | None:
-    """Gives a number of seconds, or a length of time as Go writes it: ``-2m3.5s``; None for what is no time."""
+    """Parse a number of seconds or a Go duration such as ``-2m3.5s``. Return None if invalid or implausible."""
     text = str(value or "")
     try:
-        found: float | None = float(text)
+        parsed: float | None = float(text)
     except ValueError:
-        found = signed_span(text)
-    return found if found is not None and abs(found) < _MOST_S else None
+        parsed = signed_span(text)
+    return parsed if parsed is not None and abs(parsed) < _MOST_S else None

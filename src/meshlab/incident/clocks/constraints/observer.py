@@ -1,4 +1,4 @@
-"""Our own observer: it asks all the time, so it sees soon after that a machine booted or that somebody leads."""
+"""Link clocks through meshlab's observer, whose polling detects boots and new leaders promptly."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.timestamps import DAY_S
 
 ASKS_S = 10.0
-"""It asks every machine within this time, unless the machine is unresponsive."""
+"""The observer probes every responsive machine within this time."""
 
 
 class Observer(Witness):
-    """A machine boots before its boot id is seen, a member leads before it is told to; the journal says when it was."""
+    """Order logged boots and elections before the samples that first report them."""
 
     kinds = ("booted", "sample")
 
@@ -35,6 +35,6 @@ class Observer(Witness):
         term = answer.get("term")
         leader = str(answer.get("leader") or "0").lstrip("0")
         if isinstance(term, int) and leader:
-            before = self._terms.get(at.stretch.stream, term)
+            previous_term = self._terms.get(at.stretch.stream, term)
             self._terms[at.stretch.stream] = term
-            ledger.begun(leads("etcd", leader, term), 1, at, ASKS_S if before < term else DAY_S)
+            ledger.begun(leads("etcd", leader, term), 1, at, ASKS_S if previous_term < term else DAY_S)

@@ -1,4 +1,4 @@
-"""The witnesses of time."""
+"""The registry of clock constraint extractors."""
 
 from __future__ import annotations
 

@@ -1,1 +1,4 @@
-"""How far clocks are off, from how they stand to each other: steps found, bounds solved, the right ones chosen."""
+"""Estimate clock offsets from pairwise constraints.
+
+Read in this order: `agreements` merges constraints, `steps` finds clock steps, and `offsets` computes intervals.
+"""

@@ -1,4 +1,4 @@
-"""What is seen of two clocks, with all that agrees taken together: laws, habits, and how often each was seen."""
+"""Merge consistent bounds on a pair of clocks into weighted constraints, called agreements."""
 
 from __future__ import annotations
 
@@ -12,21 +12,21 @@ from meshlab.incident.clocks.observations import Link
 from meshlab.incident.clocks.solver.reference_clocks import Key
 
 SLACK_S = 3.0
-"""What contradicts the rest by less is not taken for a step …"""
+"""A smaller contradiction is not treated as a clock step."""
 CLOSE_S, CLOSE_SLACK_S = 1.1, 0.75
-"""… unless it is a law of what follows at once, as a vote on its request."""
+"""Near-immediate effects, such as a vote after its request, get less slack."""
 OCCASION_S = 60.0
-"""What two clocks tell of within this time is one occasion: one delay may be behind all of it."""
+"""Observations within this time count as one occasion, because one delay may affect them all."""
 VAGUE_S = 60.0
-"""A delay that may be longer tells little of an offset."""
+"""A longer possible delay reveals little about an offset."""
 HOPELESS = 30
-"""Nothing is late by so many times what it may be late once in a hundred: that is a law too."""
+"""A delay above this multiple of the 99th percentile counts as violating a hard bound."""
 
 
 class Note(NamedTuple):
-    """Two clocks, each at a place of its readings, and by how much the offset of the second is above the first's.
+    """Bounds on the offset of `other` minus that of `clock`, at one position of each.
 
-    The bounds are `least` and `most` of the link. Places are readings in the order of time.
+    The bounds are the link's `min_s` and `max_s`.
     """
 
     one: Key
@@ -40,9 +40,9 @@ Span = tuple[float, float]
 
 
 class Side(NamedTuple):
-    """A bound of an offset: a law; and a habit, by which the offset is hardly further than `lag` from it.
+    """A hard lower or upper `bound` on an offset. The offset is usually within `lag` seconds of it.
 
-    `times` counts the occasions that say so.
+    `occasions` counts the independent observations that support it.
     """
 
     bound: float
@@ -54,10 +54,10 @@ class Side(NamedTuple):
 
 @dataclass(frozen=True)
 class Agreement:
-    """What is seen of two clocks, all agreeing: by how much the second's offset is above the first's.
+    """A run of consistent bounds on the offset of `other` minus that of `clock`.
 
-    `span` and `other_span` are the readings of either clock, first and last; `proof` and `last` the links that they are
-    of.
+    `span` and `other_span` are the first and last positions on each clock. `first_link` and `last_link` are the
+    corresponding evidence.
     """
 
     one: Key
@@ -70,30 +70,31 @@ class Agreement:
     last: Link
 
     def cost(self, offset: float) -> float:
-        """Gives the weight of what would not hold at an offset."""
+        """Return the total weight of the observations that `offset` would violate."""
         cost = 0.0
-        for side, above in ((self.low, offset - self.low.bound), (self.high, self.high.bound - offset)):
-            if side.times and above < -side.slack:
+        for side, margin_s in ((self.low, offset - self.low.bound), (self.high, self.high.bound - offset)):
+            if side.times and margin_s < -side.slack:
                 cost += side.weight * side.times
-            elif side.times and above > side.lag + side.slack:
-                cost += side.times * (side.weight if above > side.lag * HOPELESS else 1)
-            elif side.times and above > SLACK_S * 2:
+            elif side.times and margin_s > side.lag + side.slack:
+                cost += side.times * (side.weight if margin_s > side.lag * HOPELESS else 1)
+            elif side.times and margin_s > SLACK_S * 2:
                 cost += 0.5
         return cost
 
     @property
     def sure(self) -> bool:
-        """Whether the offset is known from both sides, be it by habit."""
-        return self.low.times > 0 < self.high.times or min(self.low.lag, self.high.lag) < VAGUE_S
+        """Whether the offset is limited on both sides, by hard bounds or by a short usual delay."""
+        has_both_bounds = self.low.times > 0 and self.high.times > 0
+        return has_both_bounds or min(self.low.lag, self.high.lag) < VAGUE_S
 
     @property
     def slack(self) -> float:
-        """By how much another one may differ and be the same."""
+        """The tolerance, in seconds, for merging with another agreement."""
         return min(self.low.slack, self.high.slack)
 
     @property
     def guess(self) -> float:
-        """The likeliest offset: nothing was late."""
+        """The likeliest offset, assuming no delay."""
         if self.low.times and self.high.times:
             return (self.low.bound + self.high.bound) / 2
         return self.low.bound if self.low.times else self.high.bound
@@ -104,55 +105,60 @@ _NO_HIGH = Side(math.inf, math.inf, 0, 0)
 
 
 def agreements(notes: Iterable[Note]) -> list[Agreement]:
-    """Gives what was noted, with all that agrees and follows on each other taken together."""
+    """Group bounds by clock pair and merge consecutive consistent ones."""
     pairs: dict[tuple[Key, Key], list[Agreement]] = defaultdict(list)
-    for note in notes:
-        found = _agreement(note)
-        pairs[found.one, found.other].append(found)
+    for bound in notes:
+        agreement = _agreement(bound)
+        pairs[agreement.one, agreement.other].append(agreement)
     result: list[Agreement] = []
     for pair in sorted(pairs):
-        alone = len(result)
-        for found in sorted(pairs[pair], key=lambda one: (one.span, one.other_span, one.guess)):
-            both = _both(result[-1], found) if len(result) > alone else None
-            if both is not None:
-                result[-1] = both
+        pair_start = len(result)
+        for agreement in sorted(pairs[pair], key=lambda item: (item.span, item.other_span, item.guess)):
+            merged = _both(result[-1], agreement) if len(result) > pair_start else None
+            if merged is not None:
+                result[-1] = merged
             else:
-                result.append(found)
+                result.append(agreement)
     return result
 
 
 def _agreement(note: Note) -> Agreement:
-    one, at, other, other_at, link = note
+    clock, position, other, other_position, link = note
     lag = link.most - link.least if link.lag else math.inf
     low = Side(link.least, lag, link.weight, 1, CLOSE_SLACK_S if lag <= CLOSE_S else SLACK_S)
     high = _NO_HIGH if link.lag else Side(link.most, math.inf, link.weight, 1)
-    if one <= other:
-        return Agreement(one, (at, at), other, (other_at, other_at), low, high, link, link)
+    if clock <= other:
+        return Agreement(
+            clock, (position, position), other, (other_position, other_position), low, high, link, link
+        )
     low, high = high._replace(bound=-high.bound), low._replace(bound=-low.bound)
-    return Agreement(other, (other_at, other_at), one, (at, at), low, high, link, link)
+    return Agreement(
+        other, (other_position, other_position), clock, (position, position), low, high, link, link
+    )
 
 
 def _both(one: Agreement, other: Agreement) -> Agreement | None:
-    """Gives two agreements as one, where the second goes on as the first was."""
+    """Merge two consecutive agreements, or return None if they conflict."""
     low = max(one.low, other.low, key=lambda side: side.bound)
     high = min(one.high, other.high, key=lambda side: side.bound)
     if abs(one.guess - other.guess) > max(one.slack, other.slack) or low.bound > high.bound:
         return None
-    again = int(other.span[0] - one.span[1] > OCCASION_S)
+    new_occasion = int(other.span[0] - one.span[1] > OCCASION_S)
     return replace(
         one,
         span=(one.span[0], max(one.span[1], other.span[1])),
         other_span=(min(one.other_span[0], other.other_span[0]), max(one.other_span[1], other.other_span[1])),
-        low=_side(low, one.low.times, other.low.times, again),
-        high=_side(high, one.high.times, other.high.times, again),
+        low=_side(low, one.low.times, other.low.times, new_occasion),
+        high=_side(high, one.high.times, other.high.times, new_occasion),
         last=other.last,
     )
 
 
 def _side(side: Side, times: int, others: int, again: int) -> Side:
-    """Gives a side of two agreements. What is of one occasion may all be late for one reason and counts once.
+    """Update a bound's occasion count and lag after a merge.
 
-    What is late on two occasions is not late by the same: where both agree, neither was.
+    Observations from one occasion count once. Separate occasions rarely have equal delays, so agreement between
+    them implies that neither was delayed.
     """
     times = times + others * again if times else others
     return side._replace(times=times, lag=min(side.lag, SLACK_S) if times > 1 else side.lag)

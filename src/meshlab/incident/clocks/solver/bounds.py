@@ -1,4 +1,4 @@
-"""Difference constraints, solved: how far clocks can be apart when each pair's difference is bounded."""
+"""Solve difference constraints to bound each clock's offset."""
 
 from __future__ import annotations
 
@@ -8,35 +8,35 @@ from typing import Generic, NamedTuple, TypeVar
 
 Node = TypeVar("Node", bound=Hashable)
 Edges = dict[tuple[Node, Node], float]
-"""For (a, b): the offset of b is above that of a by this much at most."""
+"""Maps (a, b) to an upper bound on offset(b) - offset(a)."""
 TINY_S = 1e-6
 MOST_CIRCLES = 100
 
 
 class Widened(NamedTuple, Generic[Node]):
-    """Bounds that exclude each other, and by how much: each of them was widened by it."""
+    """A cycle of conflicting bounds and the amount added to each."""
 
     around: tuple[tuple[Node, Node], ...]
     by: float
 
 
 def consistent(edges: Edges[Node]) -> tuple[Edges[Node], list[Widened[Node]]]:
-    """Gives bounds that leave room for all, and which of them had to be widened for it.
+    """Return satisfiable bounds and the negative cycles that had to be widened.
 
-    Where a circle of bounds leaves no room, any of them may be the wrong one: each is widened by all that is missing.
+    Any bound in a cycle could be the wrong one, so each is widened by the whole deficit.
     """
     edges = dict(edges)
     widened = []
-    while circle := _circle(edges):
-        missing = -sum(edges[edge] for edge in circle)
-        widened.append(Widened(tuple(circle), missing))
-        for edge in circle if len(widened) < MOST_CIRCLES else edges:
-            edges[edge] += missing + TINY_S
+    while cycle := _circle(edges):
+        deficit_s = -sum(edges[edge] for edge in cycle)
+        widened.append(Widened(tuple(cycle), deficit_s))
+        for edge in cycle if len(widened) < MOST_CIRCLES else edges:
+            edges[edge] += deficit_s + TINY_S
     return edges, widened
 
 
 def bounds(edges: Edges[Node], root: Node) -> dict[Node, tuple[float, float]]:
-    """Gives the interval in which each offset lies, relative to the root's. The bounds must leave room for all.
+    """Return each node's offset interval relative to `root`. The edges must be consistent.
 
     The tightest bounds are shortest paths (Bellman-Ford).
 
@@ -52,34 +52,34 @@ def bounds(edges: Edges[Node], root: Node) -> dict[Node, tuple[float, float]]:
 
 
 def _circle(edges: Edges[Node]) -> list[tuple[Node, Node]]:
-    """Gives the bounds of a circle that is shorter than nothing; none where there is no such circle."""
-    _, before, last = _shortest(edges, {node: 0.0 for edge in edges for node in edge})
-    if last is None:
+    """Return the edges of a negative cycle, or an empty list."""
+    _, predecessor, last_relaxed = _shortest(edges, {node: 0.0 for edge in edges for node in edge})
+    if last_relaxed is None:
         return []
-    for _ in before:
-        last = before[last]
-    circle = [(before[last], last)]
-    node = before[last]
-    while node != last:
-        circle.append((before[node], node))
-        node = before[node]
-    return circle
+    for _ in predecessor:
+        last_relaxed = predecessor[last_relaxed]
+    cycle = [(predecessor[last_relaxed], last_relaxed)]
+    node = predecessor[last_relaxed]
+    while node != last_relaxed:
+        cycle.append((predecessor[node], node))
+        node = predecessor[node]
+    return cycle
 
 
 def _shortest(
     edges: Mapping[tuple[Node, Node], float], start: Mapping[Node, float]
 ) -> tuple[dict[Node, float], dict[Node, Node], Node | None]:
-    """Gives the shortest way to each node and the node before it; and one that goes on getting nearer, if any."""
+    """Return the distances, the predecessors, and a node that a negative cycle keeps relaxing, if any."""
     distance = dict(start)
-    before = {}
-    last = None
+    predecessor = {}
+    last_relaxed = None
     for _ in range(len(distance) + 1):
-        last = None
+        last_relaxed = None
         for (a, b), length in edges.items():
             if distance[a] + length < distance[b] - TINY_S / 10:
                 distance[b] = distance[a] + length
-                before[b] = a
-                last = b
-        if last is None:
+                predecessor[b] = a
+                last_relaxed = b
+        if last_relaxed is None:
             break
-    return distance, before, last
+    return distance, predecessor, last_relaxed

@@ -1,4 +1,4 @@
-"""By how much each clock is off: how clocks stand to each other, and which of them are taken to be right."""
+"""Compute absolute clock offsets from relative constraints and a choice of reference clocks."""
 
 from __future__ import annotations
 
@@ -12,25 +12,22 @@ from meshlab.incident.clocks.solver.reference_clocks import NEARLY_S, RIGHT_S, T
 from meshlab.incident.clocks.solver.steps import Placed, ends
 
 AGREED_S = 0.25
-"""Clocks that agree with each other are taken to be right to this."""
+"""The assumed error of clocks that agree with each other."""
 OPEN_S = 600.0
 """An interval wider than this has only one real bound; the other is a placeholder such as "within a day"."""
 Interval = tuple[float, float]
 
 
 def offsets(placed: Placed, seen: Sequence[Agreement]) -> tuple[dict[Era, Interval], list[Widened[Era]]]:
-    """Gives the interval in which each clock's offset lies (true time = reading + offset), era by era.
-
-    Also gives the bounds that exclude each other, which were widened.
-    """
+    """Return each era's offset interval (true time = reading + offset) and the conflicts that were widened."""
     edges = _edges(placed, seen)
-    found: dict[Era, Interval] = {}
+    era_offsets: dict[Era, Interval] = {}
     widened: list[Widened[Era]] = []
     for group in placed.groups:
-        within, gave = consistent({pair: limit for pair, limit in edges.items() if pair[0] in group})
-        widened += gave
-        found |= bounds(_right(within, group), TRUE)
-    return found, widened
+        group_edges, cycles = consistent({pair: limit for pair, limit in edges.items() if pair[0] in group})
+        widened += cycles
+        era_offsets |= bounds(_right(group_edges, group), TRUE)
+    return era_offsets, widened
 
 
 def close_open_bound(offset: Interval) -> Interval:
@@ -53,63 +50,68 @@ def close_open_bound(offset: Interval) -> Interval:
 
 
 def _right(edges: Edges[Era], group: Mapping[Era, float]) -> Edges[Era]:
-    """Adds what is taken for granted: the clocks that can be right are right.
+    """Add the assumption that clocks which can be correct are correct.
 
-    Clocks that agree are right to a quarter of a second, if there are two; else each is right to a second.
+    Two or more agreeing clocks are assumed accurate to a quarter of a second. Otherwise a wider limit is used.
     """
-    _, moved = true_times(group)[0]
-    ranked = sorted((abs(where - moved), clock) for clock, where in group.items() if clock != TRUE)
-    near = [clock for apart, clock in ranked if apart <= NEARLY_S] or [ranked[0][1]]
+    _, reference = true_times(group)[0]
+    ranked = sorted((abs(offset - reference), clock) for clock, offset in group.items() if clock != TRUE)
+    candidates = [clock for distance, clock in ranked if distance <= NEARLY_S] or [ranked[0][1]]
     for limit in (AGREED_S, RIGHT_S, NEARLY_S):
-        taken = _all_right(edges, near, limit)
-        right = near
-        if consistent(taken)[1]:
-            taken = edges
-            right = []
-            for clock in near:
-                more = _all_right(taken, [clock], limit)
-                if not consistent(more)[1]:
-                    taken = more
-                    right = [*right, clock]
-        if len({name for (name, _), _ in right}) > 1 or TRUE in group or (right and limit > AGREED_S):
-            return taken
+        anchored = _all_right(edges, candidates, limit)
+        trusted = candidates
+        if consistent(anchored)[1]:
+            anchored = edges
+            trusted = []
+            for clock in candidates:
+                trial = _all_right(anchored, [clock], limit)
+                if not consistent(trial)[1]:
+                    anchored = trial
+                    trusted = [*trusted, clock]
+        if len({name for (name, _), _ in trusted}) > 1 or TRUE in group or (trusted and limit > AGREED_S):
+            return anchored
     return edges
 
 
 def _all_right(edges: Edges[Era], clocks: Sequence[Era], limit: float) -> Edges[Era]:
-    """Gives the bounds with some clocks being right to so many seconds."""
+    """Return the edges with `clocks` constrained to within `limit` seconds of true time."""
     pairs = [pair for clock in clocks for pair in ((TRUE, clock), (clock, TRUE))]
     return edges | {pair: min(limit, edges.get(pair, math.inf)) for pair in pairs}
 
 
 def _edges(placed: Placed, seen: Sequence[Agreement]) -> Edges[Era]:
-    """Gives how far each pair of clocks can be apart, by all that holds where they were placed."""
-    where = {clock: place for group in placed.groups for clock, place in group.items()}
+    """Bound each pair of eras using the constraints that the placement satisfies."""
+    relative_offsets = {clock: offset for group in placed.groups for clock, offset in group.items()}
     pairs: dict[tuple[Era, Era], list[Agreement]] = defaultdict(list)
-    for one in seen:
-        first, other = ends(one, placed.cuts)
-        if first != other and first in where and other in where and not one.cost(where[other] - where[first]):
-            pairs[first, other].append(one)
+    for constraint in seen:
+        first, other = ends(constraint, placed.cuts)
+        if (
+            first != other
+            and first in relative_offsets
+            and other in relative_offsets
+            and not constraint.cost(relative_offsets[other] - relative_offsets[first])
+        ):
+            pairs[first, other].append(constraint)
     edges: Edges[Era] = {}
-    for (first, other), found in pairs.items():
-        low, high = _difference(found)
+    for (first, other), satisfied in pairs.items():
+        low, high = _difference(satisfied)
         edges[first, other] = high
         edges[other, first] = -low
     return edges
 
 
 def _difference(found: Sequence[Agreement]) -> Interval:
-    """Gives the interval of an offset by all that was seen of it.
+    """Combine the constraints on one pair of eras into an interval.
 
-    Laws bound it from one side or from both. A delay is taken for an exponential time that is above `lag` once in a
-    hundred: the least of n delays is then above an n-th of `lag` as seldom.
+    Hard bounds limit one or both sides. Delays are modeled as exponential with `lag` as the 99th percentile, so
+    the smallest of n delays has a 99th percentile of `lag / n`.
     """
-    lows = sorted(one.low for one in found if one.low.times)
-    highs = sorted(one.high for one in found if one.high.times)
+    lows = sorted(constraint.low for constraint in found if constraint.low.times)
+    highs = sorted(constraint.high for constraint in found if constraint.high.times)
     low = lows[-1].bound if lows else -math.inf
     high = highs[0].bound if highs else math.inf
     if low > high:
         return min(lows[0].bound, high), max(highs[-1].bound, low)
-    soon = low + lows[-1].lag / sum(side.times for side in lows) if lows else math.inf
-    late = high - highs[0].lag / sum(side.times for side in highs) if highs else -math.inf
-    return (max(low, late), min(high, soon)) if late <= soon else (low, high)
+    likely_high = low + lows[-1].lag / sum(side.times for side in lows) if lows else math.inf
+    likely_low = high - highs[0].lag / sum(side.times for side in highs) if highs else -math.inf
+    return (max(low, likely_low), min(high, likely_high)) if likely_low <= likely_high else (low, high)

@@ -1,4 +1,4 @@
-"""One machine, one clock: what is known of a clock by one log holds for its others, but for their zones."""
+"""Share a clock's offset between all logs of its machine, allowing for different time zones."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ _MOST_ZONES = 4
 
 @dataclass(frozen=True)
 class Profile:
-    """By how much a clock is off (true time = reading + offset): one interval more than it was set times."""
+    """A clock's offset over time (true time = reading + offset): one interval per era, separated by cuts."""
 
     intervals: tuple[Interval, ...]
     cuts: tuple[Cut, ...] = ()
 
     def moved(self, by: float) -> Profile:
-        """Gives the profile of readings that are `by` less than these."""
+        """Return the profile for readings that are `shift_s` lower."""
         cuts = tuple(Cut(cut.before - by, cut.after - by) for cut in self.cuts)
         return Profile(tuple((low + by, high + by) for low, high in self.intervals), cuts)
 
@@ -32,45 +32,46 @@ class Profile:
 
 
 RIGHT = Profile(((-RIGHT_S, RIGHT_S),))
-"""A clock of which nothing is known."""
+"""The default for a clock without constraints."""
 NEVER = Profile(((-math.inf, math.inf),))
 
 
 def profile(dial: TimeBase, linked: Mapping[Key, Profile]) -> Profile:
-    """Gives how far off the stamps of a stream are, by its own links and by those of its machine's other logs."""
-    own = linked.get((dial.clock, dial.apart))
-    if dial.unknown == "date" and own is None:
+    """Return a stream's offset profile from its own constraints and those of its machine's other logs."""
+    stream_profile = linked.get((dial.clock, dial.apart))
+    if dial.unknown == "date" and stream_profile is None:
         return NEVER
     clock = linked.get((dial.clock, 0)) or _clock(dial.clock, linked)
     if not dial.apart:
         return clock
-    if own is None:
+    if stream_profile is None:
         return clock.widened(-EASTMOST_S, -WESTMOST_S) if dial.unknown else clock
-    zones = _zones(own, clock)
+    zones = _zones(stream_profile, clock)
     if len(zones) == 1:
-        same = clock.moved(zones[0])
-        return _both(own, same) if len(own.intervals) == len(same.intervals) else own
-    return own
+        shifted = clock.moved(zones[0])
+        return (
+            _both(stream_profile, shifted)
+            if len(stream_profile.intervals) == len(shifted.intervals)
+            else stream_profile
+        )
+    return stream_profile
 
 
 def _clock(name: str, linked: Mapping[Key, Profile]) -> Profile:
-    """Gives how far off a clock is by logs whose zone is not sure: it is right but for a zone, or it is off."""
-    for key, found in sorted(linked.items()):
+    """Infer a clock's profile from logs with assumed zones. An offset that matches no zone is clock skew."""
+    for key, candidate in sorted(linked.items()):
         if key[0] == name:
-            zones = _zones(found, RIGHT)
+            zones = _zones(candidate, RIGHT)
             if len(zones) == 1:
-                return (
-                    _both(found.moved(-zones[0]), RIGHT)
-                    if len(found.intervals) == 1
-                    else found.moved(-zones[0])
-                )
+                corrected = candidate.moved(-zones[0])
+                return _both(corrected, RIGHT) if len(candidate.intervals) == 1 else corrected
             if not zones:
-                return found
+                return candidate
     return RIGHT
 
 
 def _zones(stamps: Profile, clock: Profile) -> list[float]:
-    """Gives the zones by which stamps may be off more than their clock; more than a few tell nothing."""
+    """Return the first few zone offsets that could explain the difference between a stream and its clock."""
     (low, high), (clock_low, clock_high) = stamps.intervals[-1], clock.intervals[-1]
     first = math.ceil((low - clock_high) / QUARTER_S) if low > -math.inf else -10_000
     last = math.floor((high - clock_low) / QUARTER_S) if high < math.inf else 10_000
@@ -78,9 +79,9 @@ def _zones(stamps: Profile, clock: Profile) -> list[float]:
 
 
 def _both(one: Profile, other: Profile) -> Profile:
-    """Gives what two profiles say together, where they do not exclude each other."""
-    both = [(max(a, c), min(b, d)) for (a, b), (c, d) in zip(one.intervals, other.intervals, strict=True)]
+    """Intersect two profiles era by era, keeping the first profile's interval where they are disjoint."""
+    overlaps = [(max(a, c), min(b, d)) for (a, b), (c, d) in zip(one.intervals, other.intervals, strict=True)]
     return Profile(
-        tuple(new if new[0] <= new[1] else old for new, old in zip(both, one.intervals, strict=True)),
+        tuple(new if new[0] <= new[1] else old for new, old in zip(overlaps, one.intervals, strict=True)),
         one.cuts,
     )

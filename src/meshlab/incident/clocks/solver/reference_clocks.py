@@ -1,4 +1,4 @@
-"""Which clocks are right, where it is only known how they stand to each other."""
+"""Choose which clocks to trust when only their relative offsets are known."""
 
 from __future__ import annotations
 
@@ -8,43 +8,43 @@ from meshlab.incident.clocks.observations import UTC
 from meshlab.incident.clocks.zones import quarter
 
 RIGHT_S = 1.0
-"""A clock of which nothing is known is taken to be right to this: machines keep their time by NTP."""
+"""The assumed error of a clock without constraints, since machines normally use NTP."""
 NEARLY_S = 3.0
-"""A clock that seems to be off by less may be right."""
+"""A clock with a smaller apparent offset may still be correct."""
 ZONED_S = 12.0
-"""An offset that is nearer to a quarter of an hour may be a zone."""
+"""An offset this close to a multiple of 15 minutes may be a time zone."""
 
 Key = tuple[str, int]
-"""A clock, and by which zone its stamps are read (0: by UTC)."""
+"""A clock's name and zone group. Group 0 means the zone is known."""
 Era = tuple[Key, int]
 """A clock between two steps."""
 
 TRUE: Era = ((UTC, 0), 0)
-"""True time itself, of which NTP servers tell."""
+"""The era that represents true time, as served by NTP."""
 
 
 def true_times(clocks: Mapping[Era, float]) -> list[tuple[float, float]]:
-    """Gives where true time may be among clocks, the likeliest first, each behind how odd it is that others are off.
+    """Return (penalty, relative offset) candidates for true time, likeliest first.
 
-    It is where most clocks are right. Where that leaves a choice, a clock is rather behind than ahead: it stood still
-    with its machine, or began in 1970.
+    The best candidate makes the most clocks correct. Ties favor clocks being behind, which happens when a
+    machine is paused or boots in 1970.
     """
-    places = {round(where / NEARLY_S): where for where in sorted(clocks.values())}
+    candidates = {round(offset / NEARLY_S): offset for offset in sorted(clocks.values())}
     if TRUE in clocks:
-        places = {0: clocks[TRUE]}
+        candidates = {0: clocks[TRUE]}
     return sorted(
-        (sum(_oddity(clock, where - place) for clock, where in clocks.items()), place)
-        for place in places.values()
+        (sum(_oddity(clock, offset - candidate) for clock, offset in clocks.items()), candidate)
+        for candidate in candidates.values()
     )
 
 
 def _oddity(clock: Era, off: float) -> float:
-    """Tells how odd it is that a clock is off by so much."""
+    """Score how unlikely a clock is to have this offset."""
     if abs(off) <= RIGHT_S:
         return 0.0
     if abs(off) <= NEARLY_S:
         return 0.5
-    (_, apart), _ = clock
-    if apart and abs(off - quarter(off)) <= ZONED_S:
+    (_, zone_group), _ = clock
+    if zone_group and abs(off - quarter(off)) <= ZONED_S:
         return 0.2
     return 1.0 if off > 0 else 1.02

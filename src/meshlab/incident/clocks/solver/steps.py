@@ -1,4 +1,4 @@
-"""Where clocks stand to each other, and where one was set: what explains most of what was seen, in the fewest steps."""
+"""Find the relative clock offsets and the fewest clock steps that best satisfy the constraints."""
 
 from __future__ import annotations
 
@@ -14,18 +14,18 @@ from meshlab.incident.clocks.solver.reference_clocks import TRUE, Era, Key, true
 from meshlab.incident.clocks.zones import quarter
 
 STEP_COST = 1.5
-"""A step explains more than one late line, or one broken law."""
+"""A step must explain more than one late line, or at least one violated hard bound."""
 ODDITY_COST = 0.3
-"""A clock that is off is odd, but this settles only what nothing else does."""
+"""The weight of the skew penalty, small enough to only break ties."""
 EVEN = 0.6
-"""Explanations of which one is hardly better are as good."""
+"""Placements whose costs differ by less are equally plausible."""
 MOST_GUESSES = 16
 MOST_STEPS = 8
-"""Steps that are looked for in one set of clocks."""
+"""The limit on inferred steps across all clocks."""
 
 
 class Cut(NamedTuple):
-    """A clock was set between two places of its readings."""
+    """A cut: the two positions between which a clock was stepped."""
 
     before: float
     after: float
@@ -36,7 +36,7 @@ Cuts = Mapping[Key, tuple[Cut, ...]]
 
 @dataclass(frozen=True)
 class Placed:
-    """Where the clocks stand, each relative to one of its group; what does not hold then, and what that weighs."""
+    """A candidate solution: steps, relative offsets in each connected group, violations and total cost."""
 
     cuts: Cuts
     groups: tuple[dict[Era, float], ...]
@@ -45,108 +45,129 @@ class Placed:
 
 
 def era(key: Key, place: float, cuts: Cuts) -> Era:
-    """Gives the part of a clock's time in which a reading is, between its steps."""
+    """Return the era that contains a position."""
     return key, bisect_right(cuts.get(key, ()), place, key=lambda cut: cut.after)
 
 
 def ends(one: Agreement, cuts: Cuts) -> tuple[Era, Era]:
-    """Gives the parts of the time of two clocks in which they agree."""
+    """Return the two eras that a constraint relates."""
     return era(one.one, one.span[0], cuts), era(one.other, one.other_span[0], cuts)
 
 
 def place(seen: Sequence[Agreement], cuts: Cuts) -> Placed:
-    """Places clocks that saw something together: the pairs that agree best come first."""
+    """Assign relative offsets for a fixed set of steps, joining the best-supported pairs first."""
     pairs: dict[tuple[Era, Era], list[Agreement]] = defaultdict(list)
-    for one in seen:
-        pairs[ends(one, cuts)].append(one)
+    for constraint in seen:
+        pairs[ends(constraint, cuts)].append(constraint)
     best = {
-        pair: min((sum(one.cost(guess) for one in found), abs(guess), guess) for guess in _guesses(found))
-        for pair, found in pairs.items()
+        pair: min(
+            (sum(constraint.cost(guess) for constraint in pair_constraints), abs(guess), guess)
+            for guess in _guesses(pair_constraints)
+        )
+        for pair, pair_constraints in pairs.items()
         if pair[0] != pair[1]
     }
     ranked = []
-    habits = []
+    heuristics = []
     for (first, other), (cost, _, offset) in best.items():
-        found = pairs[first, other]
-        weight = sum(max(side.weight * side.times for side in (one.low, one.high)) for one in found) - cost
+        pair_constraints = pairs[first, other]
+        weight = (
+            sum(
+                max(side.weight * side.times for side in (constraint.low, constraint.high))
+                for constraint in pair_constraints
+            )
+            - cost
+        )
         if weight > 1 or abs(offset) <= SLACK_S or _zoned(first, other, offset):
-            ranked.append((not any(one.sure for one in found), -weight, first, other, offset))
+            ranked.append(
+                (not any(constraint.sure for constraint in pair_constraints), -weight, first, other, offset)
+            )
         elif weight == 1:
-            late = min(found[0].low.lag, found[0].high.lag)
-            habits.append((late if late < math.inf else 0.0, first, other, offset, found[0].proof.why))
+            max_delay_s = min(pair_constraints[0].low.lag, pair_constraints[0].high.lag)
+            heuristics.append(
+                (
+                    max_delay_s if max_delay_s < math.inf else 0.0,
+                    first,
+                    other,
+                    offset,
+                    pair_constraints[0].proof.why,
+                )
+            )
     group: dict[Era, dict[Era, float]] = {}
     for _, _, first, other, offset in sorted(ranked):
         _join(group, first, other, offset)
-    for first, other, offset in list(_two_habits(group, habits)):
+    for first, other, offset in list(_two_habits(group, heuristics)):
         _join(group, first, other, offset)
-    broken = []
-    total = len([cut for found in cuts.values() for cut in found]) * STEP_COST
-    for (first, other), found in pairs.items():
+    violations = []
+    total = sum(map(len, cuts.values())) * STEP_COST
+    for (first, other), pair_constraints in pairs.items():
         if first != other and (first not in group or group[first] is not group.get(other)):
             total += best[first, other][0]
             continue
         offset = group[other][other] - group[first][first] if first != other else 0.0
-        costs = [(one, one.cost(offset)) for one in found]
-        broken += [pair for pair in costs if pair[1]]
+        costs = [(constraint, constraint.cost(offset)) for constraint in pair_constraints]
+        violations += [pair for pair in costs if pair[1]]
         total += sum(cost for _, cost in costs)
-    groups = tuple({id(one): one for one in group.values()}.values())
-    total += ODDITY_COST * sum(true_times(one)[0][0] for one in groups)
-    return Placed(cuts, groups, tuple(broken), total)
+    groups = tuple({id(members): members for members in group.values()}.values())
+    total += ODDITY_COST * sum(true_times(members)[0][0] for members in groups)
+    return Placed(cuts, groups, tuple(violations), total)
 
 
 def _guesses(found: Sequence[Agreement]) -> set[float]:
-    """Gives the offsets that those say who saw most."""
-    most = sorted(found, key=lambda one: (-one.low.times - one.high.times, one.span))[:MOST_GUESSES]
-    return {one.guess for one in most}
+    """Return the estimates of the constraints with the most occasions."""
+    strongest = sorted(
+        found, key=lambda constraint: (-constraint.low.times - constraint.high.times, constraint.span)
+    )[:MOST_GUESSES]
+    return {constraint.guess for constraint in strongest}
 
 
 def _join(group: dict[Era, dict[Era, float]], first: Era, other: Era, offset: float) -> None:
-    """Puts two clocks, with all that stand with them, into one group."""
-    ours = group.setdefault(first, {first: 0.0})
-    theirs = group.setdefault(other, {other: 0.0})
-    if ours is not theirs:
-        shift = ours[first] + offset - theirs[other]
-        for member, where in theirs.items():
-            ours[member] = where + shift
-            group[member] = ours
+    """Merge the groups of two eras so that their offsets differ by `offset`."""
+    first_group = group.setdefault(first, {first: 0.0})
+    other_group = group.setdefault(other, {other: 0.0})
+    if first_group is not other_group:
+        shift = first_group[first] + offset - other_group[other]
+        for member, member_offset in other_group.items():
+            first_group[member] = member_offset + shift
+            group[member] = first_group
 
 
 def _two_habits(
     group: Mapping[Era, Mapping[Era, float]], habits: Iterable[tuple[float, Era, Era, float, str]]
 ) -> Iterator[tuple[Era, Era, float]]:
-    """Gives the offsets that two habits tell alike: one alone may be a coincidence, or have been broken.
+    """Yield the offsets that two different heuristics agree on. One alone may be a coincidence.
 
     Parameters
     ----------
-    habits
-        For each, how late it may be; two clocks, by how much the second's offset is above the first's, and why.
+    heuristics
+        Tuples of maximum delay, first era, second era, second offset minus first, and reason.
     """
-    told: dict[tuple[Era, Era], list[tuple[float, str, tuple[Era, Era, float]]]] = defaultdict(list)
-    for late, first, other, offset, why in sorted(habits):
-        ours = group.get(first, {first: 0.0})
-        theirs = group.get(other, {other: 0.0})
-        pair = min(ours), min(theirs)
-        shift = offset + ours[first] - ours[pair[0]] - theirs[other] + theirs[pair[1]]
+    estimates: dict[tuple[Era, Era], list[tuple[float, str, tuple[Era, Era, float]]]] = defaultdict(list)
+    for max_delay_s, first, other, offset, new_reason in sorted(habits):
+        first_group = group.get(first, {first: 0.0})
+        other_group = group.get(other, {other: 0.0})
+        pair = min(first_group), min(other_group)
+        shift = offset + first_group[first] - first_group[pair[0]] - other_group[other] + other_group[pair[1]]
         if pair[0] > pair[1]:
             pair = (pair[1], pair[0])
             shift = -shift
-        for known, reason, surer in told[pair]:
-            if abs(shift - known) <= late + SLACK_S and why != reason:
-                yield surer
-        told[pair].append((shift, why, (first, other, offset)))
+        for known_shift, reason, tighter_estimate in estimates[pair]:
+            if abs(shift - known_shift) <= max_delay_s + SLACK_S and new_reason != reason:
+                yield tighter_estimate
+        estimates[pair].append((shift, new_reason, (first, other, offset)))
 
 
 def _zoned(one: Era, other: Era, offset: float) -> bool:
-    """Tells whether an offset can be that of a zone; one habit alone does not show that a clock is off."""
+    """Return whether a time zone could explain an offset. One heuristic suffices for a zone, but not for skew."""
     return bool(one[0][1] or other[0][1]) and abs(offset - quarter(offset)) <= SLACK_S
 
 
 def explained(seen: Sequence[Agreement]) -> Placed:
-    """Places clocks so that most of what was seen holds; a clock may have been set where that explains the rest."""
+    """Greedily add clock steps while they reduce the total cost."""
     best = place(seen, {})
     while best.broken and sum(map(len, best.cuts.values())) < MOST_STEPS:
-        tries = [place(seen, cuts) for cuts in _cuts(seen, best)]
-        better = min(tries, key=lambda one: one.cost, default=None)
+        candidates = [place(seen, cuts) for cuts in _cuts(seen, best)]
+        better = min(candidates, key=lambda candidate: candidate.cost, default=None)
         if better is None or better.cost >= best.cost:
             break
         best = better
@@ -154,19 +175,23 @@ def explained(seen: Sequence[Agreement]) -> Placed:
 
 
 def _cuts(seen: Sequence[Agreement], placed: Placed) -> Iterator[Cuts]:
-    """Gives the steps that may explain what is broken: of one of its clocks, or of one that these agree with."""
-    clocks = {key for one, _ in placed.broken for key in (one.one, one.other)}
-    near = {key for one in seen for key in (one.one, one.other) if one.one in clocks or one.other in clocks}
-    for key in sorted(near - {TRUE[0]}):
+    """Yield the current cuts plus one step, on a clock with a violation or on one linked to it."""
+    clocks = {key for constraint, _ in placed.broken for key in (constraint.one, constraint.other)}
+    neighbors = {
+        key
+        for constraint in seen
+        for key in (constraint.one, constraint.other)
+        if constraint.one in clocks or constraint.other in clocks
+    }
+    for key in sorted(neighbors - {TRUE[0]}):
         for gap in _gaps(seen, key):
             yield {**placed.cuts, key: tuple(sorted({*placed.cuts.get(key, ()), gap}))}
 
 
 def _gaps(seen: Sequence[Agreement], key: Key) -> list[Cut]:
-    """Gives the times, by a clock's own readings, between those in which it agrees with others."""
-    spans = [one.span for one in seen if one.one == key] + [
-        one.other_span for one in seen if one.other == key
-    ]
+    """Return the ranges of a clock's positions that lie between its constraints."""
+    spans = [constraint.span for constraint in seen if constraint.one == key]
+    spans += [constraint.other_span for constraint in seen if constraint.other == key]
     gaps = []
     last = math.inf
     for start, end in sorted(spans):
@@ -177,19 +202,21 @@ def _gaps(seen: Sequence[Agreement], key: Key) -> list[Cut]:
 
 
 def _loosened(seen: Sequence[Agreement], placed: Placed) -> Placed:
-    """Gives the same steps, each over all the time in which it may have been."""
+    """Extend each cut over neighboring gaps where the step fits about equally well."""
     for key, cuts in placed.cuts.items():
         gaps = _gaps(seen, key)
         for number, cut in enumerate(cuts):
-            for way in (-1, 1):
-                at = gaps.index(cut) + way if cut in gaps else -1
-                while 0 <= at < len(gaps):
-                    tried = {**placed.cuts, key: (*cuts[:number], gaps[at], *cuts[number + 1 :])}
+            for direction in (-1, 1):
+                index = gaps.index(cut) + direction if cut in gaps else -1
+                while 0 <= index < len(gaps):
+                    tried = {**placed.cuts, key: (*cuts[:number], gaps[index], *cuts[number + 1 :])}
                     if place(seen, tried).cost > placed.cost + EVEN:
                         break
-                    found = placed.cuts[key][number]
-                    wider = Cut(min(found.before, gaps[at].before), max(found.after, gaps[at].after))
-                    own = (*placed.cuts[key][:number], wider, *placed.cuts[key][number + 1 :])
-                    placed = replace(placed, cuts={**placed.cuts, key: own})
-                    at += way
+                    current = placed.cuts[key][number]
+                    wider = Cut(
+                        min(current.before, gaps[index].before), max(current.after, gaps[index].after)
+                    )
+                    clock_cuts = (*placed.cuts[key][:number], wider, *placed.cuts[key][number + 1 :])
+                    placed = replace(placed, cuts={**placed.cuts, key: clock_cuts})
+                    index += direction
     return placed
