@@ -1,4 +1,4 @@
-"""What answers to incidents of known cause come to: ranks, false alarms, calibration; beside chance and a baseline."""
+"""Score diagnoses of incidents with known causes: rank, false alarms and calibration, against baselines."""
 
 from __future__ import annotations
 
@@ -13,20 +13,32 @@ from meshlab.model import State, Timeline, Topology
 
 @dataclass(frozen=True)
 class Mark:
-    """One answer. `place` is that of the entry that holds the truth; `by_name` whether the first is called as it is.
+    """The score of one diagnosis.
 
-    `said` is the probability of the first entry, `among` how many causes it stands for, `of` how many there are.
-    `edges` says of each edge of the first entry's chain whether it is true.
+    Attributes
+    ----------
+    rank
+        The position of the entry that contains the true cause, or None.
+    by_name
+        Whether the top entry itself names the true cause, ignoring its equivalents.
+    probability, first
+        The probability and name of the top entry.
+    equivalent_count, candidate_count
+        The number of causes in the top entry, and in total.
+    baseline
+        Whether the trivial baseline is correct.
+    edges
+        Whether each edge in the top entry's causal chain is correct.
     """
 
     name: str
-    sort: str
-    place: int | None
+    category: str
+    rank: int | None
     by_name: bool
-    said: float
+    probability: float
     first: str
-    among: int
-    of: int
+    equivalent_count: int
+    candidate_count: int
     baseline: bool
     edges: tuple[bool, ...] = ()
 
@@ -34,94 +46,119 @@ class Mark:
 def mark(
     name: str, truths: Sequence[Truth], told: Mapping[str, Any], seen: Timeline, topology: Topology, of: int
 ) -> Mark:
-    """Judges a ranking; a truth without a kind is one that nobody can name."""
+    """Score a ranking. A true cause with an empty kind is outside the catalogue."""
     entries = entries_of(told)
-    place = next((n for n, one in enumerate(entries, 1) if holds(one, truths, topology)), None)
+    rank = next((n for n, entry in enumerate(entries, 1) if holds(entry, truths, topology)), None)
     first = entries[0]
-    kinds = [one.kind for one in truths]
-    sort = "quiet" if kinds == [NOTHING] else "other" if kinds == [""] else "two" if len(kinds) > 1 else "one"
+    kinds = [truth.kind for truth in truths]
+    if kinds == [NOTHING]:
+        category = "quiet"
+    elif kinds == [""]:
+        category = "other"
+    else:
+        category = "two" if len(kinds) > 1 else "one"
     return Mark(
         name,
-        sort,
-        place,
+        category,
+        rank,
         holds({**first, "alike": ()}, truths, topology),
         first["probability"],
         first["name"],
         1 + len(first.get("alike", ())),
         of,
         set(truths) == _the_silent_are_lost(seen, topology),
-        tuple(_edges(first, truths, topology)) if sort == "two" else (),
+        tuple(_edges(first, truths, topology)) if category == "two" else (),
     )
 
 
 def _the_silent_are_lost(seen: Timeline, topology: Topology) -> set[Truth]:
-    """The trivial baseline: who was silent for five seconds is lost, and else nothing failed."""
-    silent = (
+    """Predict that machines unreachable for over five seconds are lost, and that nothing else failed."""
+    unreachable = (
         m.name
         for m in topology.machines
         if any(i.state is State.UNREACHABLE and i.length > 5 for i in seen.of(m.name))
     )
-    return {Truth("machine-lost", (name,)) for name in silent} or {Truth(NOTHING)}
+    return {Truth("machine-lost", (name,)) for name in unreachable} or {Truth(NOTHING)}
 
 
 def _edges(entry: Mapping[str, Any], truths: Sequence[Truth], topology: Topology) -> Iterator[bool]:
-    """An edge is true where a fault of its kind was on what the component runs on; the two faults are independent."""
-    masters = {one.name for one in topology.control_plane}
-    on = {one.name: {one.name, *one.machines} for one in topology.workloads}
-    on |= {one.name: set(one.voters) for one in topology.raft_groups}
-    on |= dict.fromkeys(masters, masters)  # one that is left alone is not ready
-    on |= {"kubernetes-api": masters, "management": {"omni"}}
-    for link in (one for one in entry.get("chain", ()) if one["caused_by"]):
+    """Yield whether each edge's fault kind hit a host of its component. The two faults are independent."""
+    masters = {item.name for item in topology.control_plane}
+    hosts = {item.name: {item.name, *item.machines} for item in topology.workloads}
+    hosts |= {item.name: set(item.voters) for item in topology.raft_groups}
+    hosts |= dict.fromkeys(masters, masters)  # a control-plane node that loses its peers is not ready
+    hosts |= {"kubernetes-api": masters, "management": {"omni"}}
+    for link in (item for item in entry.get("chain", ()) if item["caused_by"]):
         name = link["components"][0]
-        hit = {part for one in truths if one.kind == link["caused_by"] for part in one.components}
-        hit |= {one.name for part in hit if part not in on for one in topology.machines_in(part)}
-        yield bool(hit & on.get(name, {name})) or (name == "mesh" and bool(hit))
+        affected = {part for item in truths if item.kind == link["caused_by"] for part in item.components}
+        affected |= {
+            item.name for part in affected if part not in hosts for item in topology.machines_in(part)
+        }
+        yield bool(affected & hosts.get(name, {name})) or (name == "mesh" and bool(affected))
 
 
 def share(marks: Sequence[Mark], places: int) -> float:
-    return sum(one.place is not None and one.place <= places for one in marks) / max(1, len(marks))
+    return sum(score.rank is not None and score.rank <= places for score in marks) / max(1, len(marks))
 
 
 def reliability(marks: Sequence[Mark]) -> list[tuple[float, float, int]]:
-    """Gives for answers of about the same probability: its mean, the share that was right, how many there are."""
-    bins = ([one for one in marks if min(9, int(10 * one.said)) == number] for number in range(10))
-    return [(sum(one.said for one in own) / len(own), share(own, 1), len(own)) for own in bins if own]
+    """Return the mean probability, accuracy and count for each nonempty probability bin."""
+    bins = (
+        [score for score in marks if min(9, int(10 * score.probability)) == number] for number in range(10)
+    )
+    return [
+        (sum(score.probability for score in subset) / len(subset), share(subset, 1), len(subset))
+        for subset in bins
+        if subset
+    ]
 
 
 def calibration_error(marks: Sequence[Mark]) -> float:
-    """Gives how far what was said is from how often it was right, over ten bins (ECE)."""
-    return sum(abs(said - right) * count for said, right, count in reliability(marks)) / max(1, len(marks))
+    """Return the expected calibration error (ECE) over ten bins."""
+    return sum(
+        abs(probability - accuracy) * count for probability, accuracy, count in reliability(marks)
+    ) / max(1, len(marks))
 
 
 def by_chance(marks: Sequence[Mark], draws: int = 200) -> tuple[float, float]:
-    """Gives median and 95th percentile of the ECE of as many answers that are right as often as they say."""
-    dice = Random(0)
+    """Return the median and 95th percentile ECE of a perfectly calibrated sample of this size."""
+    rng = Random(0)
     errors = sorted(
-        calibration_error([replace(one, place=1 if dice.random() < one.said else None) for one in marks])
+        calibration_error(
+            [replace(score, rank=1 if rng.random() < score.probability else None) for score in marks]
+        )
         for _ in range(draws)
     )
     return errors[draws // 2], errors[draws * 95 // 100]
 
 
 def table(marks: Sequence[Mark]) -> str:
-    """Gives all of it for the docs, and what was missed."""
+    """Format the results as Markdown for the docs, followed by the missed incidents."""
     lines = [
         "| incidents | n | first | by its own name | first three | baseline | chance |",
         "|---" * 7 + "|",
     ]
-    for sort in ("one", "two", "other", "quiet", "all"):
-        if own := [one for one in marks if sort in (one.sort, "all")]:
-            chance = sum(one.among / one.of ** (2 if one.sort == "two" else 1) for one in own) / len(own)
-            named, baseline = (
-                sum(getattr(one, what) for one in own) / len(own) for what in ("by_name", "baseline")
-            )
-            shares = (share(own, 1), named, share(own, 3), baseline, chance)
-            lines.append(f"| {sort} | {len(own)} | {' | '.join(f'{100 * one:.1f} %' for one in shares)} |")
-    edges = [edge for one in marks for edge in one.edges]
+    for category in ("one", "two", "other", "quiet", "all"):
+        if subset := [score for score in marks if category in (score.category, "all")]:
+            chance = sum(
+                score.equivalent_count / score.candidate_count ** (2 if score.category == "two" else 1)
+                for score in subset
+            ) / len(subset)
+            named = sum(score.by_name for score in subset) / len(subset)
+            baseline = sum(score.baseline for score in subset) / len(subset)
+            shares = (share(subset, 1), named, share(subset, 3), baseline, chance)
+            cells = " | ".join(f"{100 * fraction:.1f} %" for fraction in shares)
+            lines.append(f"| {category} | {len(subset)} | {cells} |")
+    edges = [edge for score in marks for edge in score.edges]
     lines += [f"true edges: {sum(edges)} of {len(edges)}; ECE {calibration_error(marks):.3f}"]
     lines += ["a calibrated ranking would have {:.3f}, and up to {:.3f}".format(*by_chance(marks))]
-    lines += [f"| {said:.0%} | {right:.0%} | {count} |" for said, right, count in reliability(marks)]
     lines += [
-        f"{one.name}: place {one.place}; {one.first} ({one.said:.2f})" for one in marks if one.place != 1
+        f"| {probability:.0%} | {accuracy:.0%} | {count} |"
+        for probability, accuracy, count in reliability(marks)
+    ]
+    lines += [
+        f"{score.name}: place {score.rank}; {score.first} ({score.probability:.2f})"
+        for score in marks
+        if score.rank != 1
     ]
     return "\n".join(lines)

@@ -1,7 +1,7 @@
-"""Makes incidents of the labelled faults of Nezha (Yu et al., FSE 2023; MIT), whose data are no part of this project.
+"""Convert labelled faults from Nezha (Yu et al., FSE 2023; MIT) to incidents. The data set is not bundled.
 
-Its measurements become the answers that `meshlab incident collect` gets of a Prometheus. An incident is four minutes
-to either side of a fault's minute; when within them it came, and what it was, is not told.
+Its measurements become Prometheus responses, as `meshlab incident collect` saves them. Each incident spans four
+minutes on either side of a fault. The fault's time and type are withheld from the analysis.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ Series = dict[tuple[tuple[str, str], ...], list[tuple[float, float]]]
 
 
 class Labelled(NamedTuple):
-    """A fault as its injector wrote it down: `at` by its date, `stamp` by its Unix time."""
+    """A fault from the injector's log. `at` comes from its date string and `unix_time` from its numeric field."""
 
     day: Path
     service: str
@@ -40,16 +40,16 @@ class Labelled(NamedTuple):
 
 
 def labelled(root: Path) -> Iterator[Labelled]:
-    """Gives the faults of all days in ``rca_data``."""
+    """Yield the faults of all days in ``rca_data``."""
     for file in sorted(root.glob("rca_data/*/*-fault_list.json")):
-        for one in (one for hour in json.loads(file.read_text()).values() for one in hour):
-            at = datetime.fromisoformat(one["inject_time"]).replace(tzinfo=UTC).timestamp()
-            stamp = float(one["inject_timestamp"])
-            yield Labelled(file.parent, _service(one["inject_pod"]), one["inject_type"], at, stamp)
+        for entry in (entry for hour in json.loads(file.read_text()).values() for entry in hour):
+            at = datetime.fromisoformat(entry["inject_time"]).replace(tzinfo=UTC).timestamp()
+            unix_time = float(entry["inject_timestamp"])
+            yield Labelled(file.parent, _service(entry["inject_pod"]), entry["inject_type"], at, unix_time)
 
 
 def topology_of(day: Path) -> Topology:
-    """Gives a design with a worker for each service."""
+    """Build a topology with one worker per service."""
     services = sorted({_service(file.stem) for file in day.glob("metric/*_metric.csv")})
     roles = {"control-plane": "control-plane", **dict.fromkeys(services, "worker")}
     parts = (Part(Machine, name, {"role": role}, "Nezha") for name, role in roles.items())
@@ -57,35 +57,35 @@ def topology_of(day: Path) -> Topology:
 
 
 def write_incident(fault: Labelled, file: Path) -> None:
-    """Writes what was measured around a fault."""
+    """Write the metrics recorded around a fault."""
     start = fault.at - AROUND_S
     end = fault.at + AROUND_S
     series = {
-        labels: [(time, value) for time, value in own if start <= time <= end and math.isfinite(value)]
-        for labels, own in (_processors(fault.day) | _meshed(fault.day)).items()
+        labels: [(time, value) for time, value in points if start <= time <= end and math.isfinite(value)]
+        for labels, points in (_processors(fault.day) | _meshed(fault.day)).items()
     }
-    if not _meshed(fault.day):  # spans were kept of the minutes of faults, and of one minute without any
-        calm = sorted(fault.day.parents[1].glob(f"construct_data/{fault.day.name}/trace/*.csv"))
+    if not _meshed(fault.day):  # traces exist only for fault minutes and one fault-free minute
+        baseline_traces = sorted(fault.day.parents[1].glob(f"construct_data/{fault.day.name}/trace/*.csv"))
         traces = sorted(fault.day.glob("trace/*.csv"))
-        series |= _spanned([*calm, *(one for one in traces if start <= _minute(one) <= end)])
+        series |= _spanned([*baseline_traces, *(entry for entry in traces if start <= _minute(entry) <= end)])
     _write(series, file)
 
 
 def write_clock(faults: Sequence[Labelled], folder: Path) -> None:
-    """Writes the injector's log by its Unix times, and what these were at its dates, as a clock is scraped."""
+    """Write the injector's log using its Unix times, and a clock metric that relates them to its dates."""
     labels = (("__name__", "node_time_seconds"), ("instance", INJECTOR))
     folder.mkdir()
-    _write({labels: [(one.at, one.stamp) for one in faults]}, folder / "clock.json")
-    stamps = (datetime.fromtimestamp(one.stamp, UTC).isoformat() for one in faults)
-    said = ({"level": "info", "ts": at, "msg": "injected"} for at in stamps)
-    (folder / "injector.log").write_text("".join(f"{INJECTOR}: {json.dumps(one)}\n" for one in said))
+    _write({labels: [(entry.at, entry.stamp) for entry in faults]}, folder / "clock.json")
+    timestamps = (datetime.fromtimestamp(entry.stamp, UTC).isoformat() for entry in faults)
+    records = ({"level": "info", "ts": at, "msg": "injected"} for at in timestamps)
+    (folder / "injector.log").write_text("".join(f"{INJECTOR}: {json.dumps(entry)}\n" for entry in records))
 
 
 def _write(series: Series, file: Path) -> None:
     result = [
-        {"metric": dict(labels), "values": [[time, str(value)] for time, value in sorted(own)]}
-        for labels, own in series.items()
-        if own
+        {"metric": dict(labels), "values": [[time, str(value)] for time, value in sorted(points)]}
+        for labels, points in series.items()
+        if points
     ]
     file.write_text(json.dumps({"status": "success", "data": {"resultType": "matrix", "result": result}}))
 
@@ -116,34 +116,34 @@ def _processors(day: Path) -> Series:
 
 @cache
 def _meshed(day: Path) -> Series:
-    """Gives by how much callers waited longer than they were served, by the medians of a service mesh."""
+    """Return median client latency minus median server latency from the service mesh metrics."""
     if not (day / "metric/source_50.csv").exists():
         return {}
-    found: Series = defaultdict(list)
+    series: Series = defaultdict(list)
     ends = (_rows(day / f"metric/{end}_50.csv") for end in ("source", "destination"))
-    for caller, called in zip(*ends, strict=True):
-        for pair in sorted(caller.keys() & called.keys() - {"time", "timestamp"}):
+    for caller, callee in zip(*ends, strict=True):
+        for pair in sorted(caller.keys() & callee.keys() - {"time", "timestamp"}):
             labels = zip(("source_workload", "destination_workload"), pair.split("_"), strict=True)
-            way = float(caller[pair] or "nan") - float(called[pair] or "nan")
-            found[("__name__", "istio_request_way_seconds"), *labels].append(
-                (float(caller["timestamp"]), way)
+            transit_s = float(caller[pair] or "nan") - float(callee[pair] or "nan")
+            series[("__name__", "istio_request_way_seconds"), *labels].append(
+                (float(caller["timestamp"]), transit_s)
             )
-    return dict(found)
+    return dict(series)
 
 
 def _spanned(traces: Iterable[Path]) -> Series:
-    """Gives the same by spans whose parent is of another pod."""
-    ways: dict[tuple[str, str, float], list[float]] = defaultdict(list)
+    """Return mean transit times from spans whose parent is in another pod."""
+    transit_times: dict[tuple[str, str, float], list[float]] = defaultdict(list)
     for file in traces:
         spans = {row["SpanID"]: row for row in _rows(file)}
         for span in spans.values():
             caller = spans.get(span["ParentID"])
             if caller and caller["PodName"] != span["PodName"]:
                 time = STEP_S * (int(span["StartTimeUnixNano"]) / 1e9 // STEP_S)
-                way = (int(caller["Duration"]) - int(span["Duration"])) / 1e6
-                ways[_service(caller["PodName"]), _service(span["PodName"]), time].append(way)
-    found: Series = defaultdict(list)
-    for (client, server, time), each in ways.items():
+                transit_s = (int(caller["Duration"]) - int(span["Duration"])) / 1e6
+                transit_times[_service(caller["PodName"]), _service(span["PodName"]), time].append(transit_s)
+    series: Series = defaultdict(list)
+    for (client, server, time), values in transit_times.items():
         name = ("__name__", "traces_service_graph_request_way_seconds")
-        found[name, ("client", client), ("server", server)].append((time, fmean(each)))
-    return found
+        series[name, ("client", client), ("server", server)].append((time, fmean(values)))
+    return series

@@ -1,4 +1,7 @@
-"""Hidden faults on five designs. MESHLAB_INCIDENTS=2000 and ``-s`` give the table of docs/accuracy.md."""
+"""Score diagnoses of simulated faults on five topologies.
+
+Use MESHLAB_INCIDENTS=2000 and ``-s`` to reproduce the table in docs/accuracy.md.
+"""
 
 from __future__ import annotations
 
@@ -31,13 +34,13 @@ WITH_THE_SAME_LEADERS = 100
 
 def designs() -> dict[str, Topology]:
     text = dump(reference())
-    for ours, theirs in (
+    for old, new in (
         ("master-", "cp"),
         ("worker-", "metal"),
         ("us-east-1", "eu-west-3"),
         ("dc-1", "hall"),
     ):
-        text = text.replace(ours, theirs)
+        text = text.replace(old, new)
     return {
         "reference": reference(),
         "five masters": DIMENSIONS["masters"].change(reference(), "5"),
@@ -48,12 +51,12 @@ def designs() -> dict[str, Topology]:
 
 
 def three_sites(cluster: Topology) -> Topology:
-    """Gives the reference with its last worker in racks of its own."""
+    """Move the last worker to a second data center."""
     racks = replace(cluster["dc-1"], name="dc-2")
-    way = cluster.link_between("us-east-1", "dc-1")
+    link = cluster.link_between("us-east-1", "dc-1")
     for part in (
         racks,
-        *(replace(way, name=f"{other}--dc-2", a=other, b="dc-2") for other in ("us-east-1", "dc-1")),
+        *(replace(link, name=f"{other}--dc-2", a=other, b="dc-2") for other in ("us-east-1", "dc-1")),
         replace(cluster.machine("worker-3"), site="dc-2", nat=False),
     ):
         cluster = cluster.with_component(part)
@@ -61,52 +64,56 @@ def three_sites(cluster: Topology) -> Topology:
 
 
 def drawn(cluster: Topology, dice: Random) -> Iterator[Sequence[Candidate]]:
-    """Gives faults by their rates, as they come; a tenth with a second, a twentieth with a third, a tenth none.
+    """Yield fault sets weighted by failure rate: 10 % empty, 75 % single, 10 % double and 5 % triple.
 
-    Three at once are no entry of any answer: "none of what I know" is right then.
+    Rankings never list three simultaneous faults, so the correct diagnosis for those is "unknown".
     """
-    known = [one for one in candidates(cluster) if one.fault]
+    possible = [candidate for candidate in candidates(cluster) if candidate.fault]
     while True:
-        (many,) = dice.choices((0, 1, 2, 3), (0.1, 0.75, 0.1, 0.05))
+        (fault_count,) = dice.choices((0, 1, 2, 3), (0.1, 0.75, 0.1, 0.05))
         while True:
-            some = dice.choices(known, [each.rate for each in known], k=many)
-            on = [machines_of(each.fault, cluster) for each in some]
-            if many < 2 or (all(on) and not any(a & b for a, b in combinations(on, 2))):
+            faults = dice.choices(possible, [candidate.rate for candidate in possible], k=fault_count)
+            affected = [machines_of(candidate.fault, cluster) for candidate in faults]
+            if fault_count < 2 or (all(affected) and not any(a & b for a, b in combinations(affected, 2))):
                 break
-        yield some
+        yield faults
 
 
 def shows(seen: Timeline) -> bool:
-    return any(one.state is not State.UP and one.length > 3.0 for one in with_parts(seen).intervals)
+    return any(
+        interval.state is not State.UP and interval.length > 3.0 for interval in with_parts(seen).intervals
+    )
 
 
 def incidents(cluster: Topology, dice: Random) -> Iterator[tuple[Sequence[Candidate], Timeline]]:
-    """Gives incidents each of whose faults leaves a trace by itself: of others nothing can be asked."""
-    for number, some in enumerate(drawn(cluster, dice)):
+    """Yield incidents in which each fault causes symptoms on its own. Others cannot be diagnosed."""
+    for number, faults in enumerate(drawn(cluster, dice)):
         seed = 1000 * SEED + number // WITH_THE_SAME_LEADERS, number
-        if all(shows(incident_of(cluster, one, seed, missed=0.0)) for one in some):
-            yield some, incident_of(cluster, some, seed)
+        if all(shows(incident_of(cluster, candidate, seed, missed=0.0)) for candidate in faults):
+            yield faults, incident_of(cluster, faults, seed)
 
 
 def marks_of(name: str, cluster: Topology, wanted: int) -> Iterator[Mark]:
     memory: Memory = {}
-    of = len(candidates(cluster))
-    for number, (some, seen) in enumerate(islice(incidents(cluster, Random(f"{name} {SEED}")), wanted)):
-        truths = [Truth(word_of(one, cluster), one.components) for one in some]
-        truths = truths if len(some) < 3 else [Truth("")]
-        told = document(explain(cluster, seen, memory=memory), seen, cluster)
-        called = f"{name} {number}: {' and '.join(one.name for one in some)}"
-        yield mark(called, truths or [Truth(NOTHING)], told, seen, cluster, of)
+    candidate_count = len(candidates(cluster))
+    for number, (faults, timeline) in enumerate(islice(incidents(cluster, Random(f"{name} {SEED}")), wanted)):
+        truths = [Truth(word_of(candidate, cluster), candidate.components) for candidate in faults]
+        truths = truths if len(faults) < 3 else [Truth("")]
+        ranking = document(explain(cluster, timeline, memory=memory), timeline, cluster)
+        label = f"{name} {number}: {' and '.join(candidate.name for candidate in faults)}"
+        yield mark(label, truths or [Truth(NOTHING)], ranking, timeline, cluster, candidate_count)
 
 
 @pytest.mark.long
 @pytest.mark.timeout(120 + 20 * INCIDENTS)
 @pytest.mark.nightly
 def test_most_hidden_faults_come_first_on_any_design() -> None:
-    """The seeds are fixed: were one answer in ten wrong, fifteen would fail this for one choice of them in eighty."""
-    known = designs()
-    marks = [
-        one for name, cluster in known.items() for one in marks_of(name, cluster, INCIDENTS // len(known))
+    """The seeds are fixed. At a 10 % error rate, 15 incidents would fail for one seed in 80."""
+    topologies = designs()
+    scores = [
+        score
+        for name, cluster in topologies.items()
+        for score in marks_of(name, cluster, INCIDENTS // len(topologies))
     ]
-    print(table(marks))
-    assert share(marks, 1) > 0.7
+    print(table(scores))
+    assert share(scores, 1) > 0.7
