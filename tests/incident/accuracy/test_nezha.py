@@ -68,10 +68,8 @@ def test_faults_of_processors_and_networks_come_first(tmp_path: Path) -> None:
     for day, category in sorted({(entry.name, entry.category) for entry in scores}):
         subset = [entry for entry in scores if (entry.name, entry.category) == (day, category)]
         first, three = (round(share(subset, limit) * len(subset)) for limit in (1, 3))
-        print(
         mean_probability = fmean(entry.probability for entry in subset)
         print(f"| {day} | {category} | {len(subset)} | {first} | {three} | {mean_probability:.2f} |")
-        )
     print(
         "hours behind:", hours_behind([entry for entry in faults if entry.day.name == "2023-01-29"], tmp_path)
     )
